@@ -82,7 +82,8 @@ fn save(runtime: &Runtime, table: &Table, host: &Host, etcd: &Members) {
     let (pid, file) = (host.pid(), file(host));
     let before = mebibytes(resident_kib(pid));
     reset_peak(pid);
-    let took = seconds(|| drop(host.sh(&format!("swarmctl swarm snapshot save {file}")).ok()));
+    let took =
+        seconds(|| drop(host.sh(&format!("swarmctl swarm snapshot save --no-encryption {file}")).ok()));
     let bytes = fs::metadata(&file).map_or(0, |data| data.len());
     let mut their_bytes = 0;
     let theirs = seconds(|| their_bytes = runtime.block_on(etcd.snapshot_bytes()));

@@ -202,7 +202,10 @@ fn restart(fleet: &mut Fleet) -> usize {
 }
 
 fn snapshot(fleet: &mut Fleet) -> usize {
-    command(fleet, &format!("swarmctl swarm snapshot save {}/snapshot", fleet.lab.folder().display()))
+    command(
+        fleet,
+        &format!("swarmctl swarm snapshot save --no-encryption {}/snapshot", fleet.lab.folder().display()),
+    )
 }
 
 /// Prints the time and the size of each page, including the TLS handshake.

@@ -6,6 +6,7 @@ unlock() { swarmctl swarm unlock <user/unlock-key; }
 restore() {
     swarmctl swarm snapshot restore --passphrase-file passphrase --advertise-addr 192.168.77.11 \
         "$RELEASES/0.$MINOR/swarm.snapshot"
+    swarmctl token resume --all
 }
 
 save_snapshot() { swarmctl swarm snapshot save --passphrase-file passphrase "$1"; }

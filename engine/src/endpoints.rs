@@ -306,6 +306,7 @@ mod tests {
                 mac: mac_for(address),
                 addresses: vec![address],
                 vtep: [192, 0, 2, 1].into(),
+                sources: Vec::new(),
             }),
             earlier_ports: Vec::new(),
         }

@@ -39,6 +39,8 @@ pub struct NetworkConfig {
     /// The task must not start before this node has applied the policies of its networks.
     pub has_policy: bool,
     pub egress: Option<EgressRules>,
+    /// The task may reach the clouds' metadata services.
+    pub reaches_metadata: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -154,6 +156,7 @@ impl NetworkConfig {
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
             host_ports: self.host_ports.clone(),
             egress: self.egress.as_ref().map(|egress| egress.rules.clone()),
+            reaches_metadata: self.reaches_metadata,
             local: has_local.then(|| netdriver::LocalInterfaces {
                 attachments: self.local_attachments().cloned().collect(),
                 overlays: self

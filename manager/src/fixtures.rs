@@ -52,6 +52,8 @@ pub fn cluster() -> Cluster {
         meta: Meta::default(),
         spec: ClusterSpec {
             annotations: Annotations { name: "default".into(), ..Annotations::default() },
+            // The nodes of the tests have addresses that count as public.
+            underlay: Some(proto::model::Underlay::Plain),
             ..ClusterSpec::default()
         },
         root_ca: proto::model::RootCa {

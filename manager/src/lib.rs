@@ -55,6 +55,7 @@ pub use features::ca::manager_certificate;
 pub use features::monitoring::problems::Problems;
 pub use features::monitoring::swarm_metrics::collect_metrics;
 pub use features::network::diagnosis::target::{HostAndPort, split as split_destination};
+pub use features::network::underlay::cleartext::is_public;
 pub use features::network::underlay::conflicts::shared_tunnel_address;
 pub use infra::audit::{Audit, DockerClient};
 #[cfg(feature = "fake")]

@@ -149,7 +149,7 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
         | Change::EnableForwarding
         | Change::DisableForwarding
         | Change::SetTable { .. }
-        | Change::UpdateBridges(_)
+        | Change::UpdateElements { .. }
         | Change::SetExceptions { .. }
         | Change::UpdateServices(_)
         | Change::UpdatePorts(_)

@@ -1,8 +1,10 @@
 //! The settings of a [`Netdriver`](crate::Netdriver).
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::driver::gateway_subnet::{DEFAULT_POOLS, SubnetPool};
+use crate::driver::metadata;
 use crate::key::Netns;
 use crate::name;
 
@@ -23,6 +25,8 @@ pub struct Config {
     pub vxlan_checksum_offload: bool,
     /// Bytes of the largest packet that reaches other machines. `None`: what the host's devices say.
     pub mtu: Option<u32>,
+    /// The addresses of the clouds' metadata services, which a sandbox reaches through the NAT bridge only with a grant.
+    pub metadata_addresses: Vec<IpAddr>,
 }
 
 impl Config {
@@ -35,6 +39,7 @@ impl Config {
             host_netns: None,
             vxlan_checksum_offload: true,
             mtu: None,
+            metadata_addresses: metadata::DEFAULT_ADDRESSES.to_vec(),
         }
     }
 

@@ -139,6 +139,14 @@ pub struct Peer {
     pub mac: Mac,
     pub addresses: Vec<IpAddr>,
     pub vtep: IpAddr,
+    /// The other addresses from which the packets of its node may arrive, if NAT is involved.
+    pub sources: Vec<IpAddr>,
+}
+
+impl Peer {
+    pub(crate) fn senders(&self) -> impl Iterator<Item = IpAddr> {
+        std::iter::once(self.vtep).chain(self.sources.iter().copied())
+    }
 }
 
 /// The network namespace of one task.
@@ -157,6 +165,8 @@ pub struct Sandbox {
     pub local: Option<LocalInterfaces>,
     /// `None`: outbound access is not restricted.
     pub egress: Option<Arc<Egress>>,
+    /// Its outbound access includes the [metadata services](crate::Config::metadata_addresses).
+    pub reaches_metadata: bool,
 }
 
 impl Sandbox {

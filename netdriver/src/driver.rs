@@ -1,6 +1,8 @@
 //! The kernel state that overlay networks, the gateway, the packet filters and encryption need. Pure.
 
+pub mod data_path;
 pub mod device_filter;
+pub mod docker_bridges;
 pub mod encryption_filter;
 pub mod filter_match;
 pub mod filter_table;
@@ -11,6 +13,7 @@ pub mod gateway;
 pub mod gateway_subnet;
 pub mod inbound;
 pub mod ipsec;
+pub mod metadata;
 pub mod outbound;
 pub mod overlay;
 pub mod return_path;

@@ -5,6 +5,7 @@
 //! Rules against deadlocks: a sandbox is locked before any network. A caller that locks several networks does so for
 //! reading only, in the order of their keys.
 
+pub(crate) mod data_path;
 mod device_filter;
 pub(crate) mod encryption_filter;
 pub(crate) mod firewall;
@@ -12,6 +13,7 @@ pub(crate) mod gateway;
 pub(crate) mod ip_forwarding;
 mod ipsec;
 pub(crate) mod local_networks;
+pub(crate) mod metadata;
 pub(crate) mod network;
 pub(crate) mod policy;
 pub(crate) mod ports;

@@ -98,8 +98,8 @@ pub enum Error {
     #[error("port {port} is in use by {holder}")]
     PortTaken { port: PortForward, holder: String },
 
-    #[error("cannot set up the packet filter of the bridges: {cause}")]
-    BridgeTable { cause: NetlinkError },
+    #[error("cannot update the nftables table {name}: {cause}")]
+    Table { name: &'static str, cause: NetlinkError },
 
     #[error("this host has no device {name}, the parent of the network; \"ip link\" lists its devices")]
     NoParent { name: String },

@@ -21,7 +21,7 @@ impl Family {
     }
 
     /// The name that `nft` has for the family.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::V4 => "ip",
             Self::V6 => "ip6",

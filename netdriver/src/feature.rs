@@ -41,12 +41,16 @@ impl Feature {
         "overlay networks do not work, and tasks on them are rejected",
         Provider::Modules("vxlan"),
     );
+    pub const DATA_PATH: Self = Self::optional(
+        "the nftables rules for the data path are",
+        Self::VXLAN.consequence,
+        Provider::Modules("nft_ct nft_fib_inet"),
+    );
     pub const PORTS: Self = Self::optional(
         "the nftables rules for published ports are",
         "this node cannot publish ports or serve routes",
         Provider::Modules(
-            "nft_ct nft_dup_ipv4 nft_dup_ipv6 nft_fib_ipv4 nft_fib_ipv6 nft_numgen nft_reject_ipv4 \
-             nft_socket",
+            "nft_ct nft_dup_ipv4 nft_dup_ipv6 nft_fib_ipv4 nft_fib_ipv6 nft_numgen nft_reject_ipv4",
         ),
     );
     pub const MESH_REPLIES: Self = Self::optional(

@@ -49,6 +49,7 @@ mod policy;
 mod ports;
 mod probes;
 mod report;
+mod set_table;
 pub mod wireguard;
 
 pub use crate::key::Netns;

@@ -15,10 +15,12 @@ use ipnet::IpNet;
 use crate::config::Config;
 use crate::diagnosis::Diagnosis;
 use crate::driver::{gateway, gateway_subnet};
+use crate::ensure::data_path::DataPath;
 use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::ensure::gateway::NatGateway;
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::ensure::local_networks::LocalDevices;
+use crate::ensure::metadata::MetadataGrants;
 use crate::ensure::network::Overlays;
 use crate::ensure::policy::host::HostPolicy;
 use crate::ensure::policy::network::OverlayPolicy;
@@ -54,6 +56,7 @@ pub struct Netdriver {
     overlays: Arc<Overlays>,
     local: LocalDevices,
     policy: HostPolicy,
+    metadata: MetadataGrants,
 }
 
 impl Netdriver {
@@ -69,6 +72,10 @@ impl Netdriver {
         driver.ports.read_inbound_links().await?;
         driver.policy.read_barriers().await?;
         driver.sandboxes.fences.adopt().await;
+        // The driver must open even without nftables, so that its check can name what is missing.
+        if let Err(error) = tokio::try_join!(driver.overlays.data_path.adopt(), driver.metadata.adopt()) {
+            tracing::warn!(%error, "cannot read the tables of an earlier process");
+        }
         if driver.encryption.missing.is_empty()
             && let Err(error) = driver.encryption.restore_encryption_filter().await
         {
@@ -88,7 +95,11 @@ impl Netdriver {
             mtus: Default::default(),
             bridge_routes: Default::default(),
         });
-        let firewall = Arc::new(Firewall { config: config.clone(), cache: Default::default() });
+        let firewall = Arc::new(Firewall {
+            config: config.clone(),
+            cache: Default::default(),
+            docker_bridges: Default::default(),
+        });
         let forwarding = Arc::new(IpForwarding {
             config: config.clone(),
             namespaces: namespaces.clone(),
@@ -116,6 +127,7 @@ impl Netdriver {
             namespaces: namespaces.clone(),
             host: host.clone(),
             encryption: encryption.clone(),
+            data_path: DataPath::new(namespaces.clone()),
             caches: Default::default(),
             used_associations: Default::default(),
             marks_frames: encryption_support::can_mark_frames().await,
@@ -158,6 +170,7 @@ impl Netdriver {
         };
         let diagnosis = Diagnosis { namespaces: namespaces.clone(), firewall: firewall.clone() };
         Self {
+            metadata: MetadataGrants::new(namespaces.clone()),
             wireguard: Wireguard::open(namespaces.clone()).await,
             namespaces,
             host,

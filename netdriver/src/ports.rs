@@ -4,12 +4,14 @@
 //! replies back to the host through which the connection came (`task_tables`, `mesh_replies`, `links`).
 
 pub mod addresses;
+pub mod first_users;
 pub mod host_table;
 pub mod links;
 pub mod mesh_replies;
 pub mod programs;
 pub(crate) mod proxy;
 pub mod relay;
+pub mod resend;
 pub mod served;
 pub mod stale_connections;
 pub mod task_tables;

@@ -125,6 +125,8 @@ capabilities! {
     Hooks = "hooks", "post_start and pre_stop";
     KeptLogs = "kept-logs", "logs that outlive their task";
     SafeData = "safe-data", "the protection of all data by default";
+    MetadataAccess = "metadata-access", "allow-metadata";
+    SuspendedTokens = "suspended-tokens", "tokens that a restore has suspended";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";

@@ -104,6 +104,7 @@ mod problem;
 mod redacted;
 mod refusal_cause;
 pub mod shared_list;
+pub mod snapshot_file;
 mod traffic;
 pub mod tunnel;
 pub mod units;

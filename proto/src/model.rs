@@ -72,7 +72,7 @@ pub use backup::{
 };
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    ProxyConfig, RaftConfig, RootCa, RootRotation, TaskPolicy,
+    ProxyConfig, RaftConfig, RootCa, RootRotation, TaskPolicy, Underlay,
 };
 pub use container::{
     AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig,
@@ -110,15 +110,15 @@ pub use meta::{Annotations, Driver, Meta};
 pub use mount_facts::MountFacts;
 pub use name_rule::NameRule;
 pub use network::{
-    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, FLOATING_ADDRESSES,
-    HOST_GATEWAY, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, MULTICAST, Network, NetworkSpec,
-    NetworkState, OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST, is_node_local_driver,
+    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_ADDRESS_POOL, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED,
+    FLOATING_ADDRESSES, HOST_GATEWAY, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, MULTICAST,
+    Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST, is_node_local_driver,
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_EGRESS_LABEL,
-    IPV6_LABEL, IssuanceState, LISTEN_LABEL, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus,
-    Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability,
-    Registration, Role, SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
+    IPV6_LABEL, IssuanceState, LISTEN_LABEL, LOCAL_ADDR_LABEL, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL,
+    ManagerStatus, Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform,
+    ROUTES_LABEL, Reachability, Registration, Role, SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
 pub use notify_target::NotifyTarget;

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use argon2::{Algorithm, Argon2, Params, Version};
+use proto::snapshot_file::{SEALED, is_sealed};
 use zeroize::Zeroizing;
 
 use crate::error;
@@ -39,7 +40,6 @@ const SALTED_BYTES: usize = 16 + 8 + SALT_BYTES;
 const HEAD_BYTES: usize = SALTED_BYTES + CHECK_BYTES;
 
 const OPEN: u8 = 0;
-const SEALED: u8 = 1;
 
 /// The size of the buffer for copying a file.
 const COPIED_BYTES: usize = 256 << 10;
@@ -128,9 +128,8 @@ impl Backup {
     /// # Errors
     /// The file is no backup, is damaged, or was sealed with another passphrase.
     pub fn read(from: &mut impl Read, passphrase: &str, scratch: &Path) -> Result<Self, Error> {
-        let sealed = |head: &[u8]| head[12] == SEALED;
         let head = read_head(from)?;
-        match (sealed(&head), passphrase) {
+        match (is_sealed(&head), passphrase) {
             (true, "") => return Err(Error::Sealed),
             (false, given) if !given.is_empty() => return Err(Error::Unsealed),
             _ => {}
@@ -138,7 +137,7 @@ impl Backup {
         let (salted, found) = head.split_at(SALTED_BYTES);
         let derived = DerivedKey::of(salted, passphrase);
         if derived.check() != found {
-            return Err(if sealed(&head) { Error::Passphrase } else { Error::Damaged });
+            return Err(if is_sealed(&head) { Error::Passphrase } else { Error::Damaged });
         }
         let scratch = ScratchDir::make(scratch)?;
         let path = scratch.0.join(snapshot::file_name(&SnapshotMeta::default()));
@@ -150,7 +149,7 @@ impl Backup {
         }
         let term = meta.last_log_id.map_or(Term(0), |last| term(&last));
         let taken_at = taken_at(&head).ok_or(Error::Damaged)?;
-        Ok(Self { initial: InitialState { state, term }, sealed: sealed(&head), taken_at })
+        Ok(Self { initial: InitialState { state, term }, sealed: is_sealed(&head), taken_at })
     }
 }
 

@@ -8,7 +8,7 @@ mod description;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -163,6 +163,12 @@ pub struct Options {
     #[serde(default)]
     default_address_pool: Vec<String>,
 
+    /// Address of a cloud's metadata service, which tasks reach only with --allow-metadata; repeatable
+    /// [default: those of the common clouds]
+    #[arg(long, value_name = "IP")]
+    #[serde(default)]
+    metadata_addr: Vec<IpAddr>,
+
     /// Let network cards compute the checksums of packets inside VXLAN tunnels [default: on]
     #[arg(long, value_name = "on|off", ignore_case = true)]
     vxlan_checksum_offload: Option<Switch>,
@@ -277,6 +283,8 @@ pub struct Settings {
     pub cgroup_parent: Option<String>,
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
+    /// Empty: the default addresses.
+    pub metadata_addresses: Vec<IpAddr>,
     pub vxlan_checksum_offload: Switch,
     /// None: the devices' MTU.
     pub mtu: Option<u32>,
@@ -353,6 +361,7 @@ impl Options {
             )?,
             cgroup_parent: self.cgroup_parent.or(file.cgroup_parent),
             address_pools: address_pools.into_iter().map(address_pool).collect::<Result<_, _>>()?,
+            metadata_addresses: [file.metadata_addr, self.metadata_addr].concat(),
             vxlan_checksum_offload: self
                 .vxlan_checksum_offload
                 .or(file.vxlan_checksum_offload)

@@ -334,6 +334,9 @@ async fn open_network(settings: &Settings) -> Result<Netdriver> {
         mtu: settings.mtu,
         ..netdriver::Config::new(settings.netns_dir())
     };
+    if !settings.metadata_addresses.is_empty() {
+        config.metadata_addresses.clone_from(&settings.metadata_addresses);
+    }
     if !settings.address_pools.is_empty() {
         config.gateway_pools.clone_from(&settings.address_pools);
     }

@@ -35,7 +35,9 @@ pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
     let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
     let has_policy = task.endpoint.as_ref().is_some_and(|endpoint| endpoint.has_policy);
     let egress = egress(task, &names.nameservers)?;
-    Ok(NetworkConfig { attachments, ingress, host_ports: host_ports(task)?, has_policy, egress, ..names })
+    let host_ports = host_ports(task)?;
+    let reaches_metadata = task.spec.as_ref().is_some_and(|spec| spec.allow_metadata);
+    Ok(NetworkConfig { attachments, ingress, host_ports, has_policy, egress, reaches_metadata, ..names })
 }
 
 fn egress(task: &wire::Task, nameservers: &[IpAddr]) -> Result<Option<EgressRules>, Error> {

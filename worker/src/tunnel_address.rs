@@ -109,7 +109,7 @@ impl TunnelAddressMonitor {
         std::future::pending().await
     }
 
-    async fn source(&self, manager: &str) -> io::Result<IpAddr> {
+    pub async fn source(&self, manager: &str) -> io::Result<IpAddr> {
         match self.configured {
             Some(configured) => local_address::behind(configured),
             None => {

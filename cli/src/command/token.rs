@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use proto::account::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
+use proto::account::{CreateTokenRequest, ListTokensRequest, ResumeTokenRequest, RevokeTokenRequest};
 use proto::model::{AccessRole, Grant, Service, Token, TokenKind};
 use serde_json::json;
 
@@ -28,6 +28,15 @@ pub enum Command {
     Revoke {
         /// The name or id of a token, the id of a session, or user:NAME for all sessions of a person
         #[arg(required = true, value_name = "TOKEN")]
+        tokens: Vec<String>,
+    },
+    /// Let tokens work again that a restore has suspended
+    Resume {
+        /// Resume all of them
+        #[arg(long, conflicts_with = "tokens")]
+        all: bool,
+        /// The name or id of a token
+        #[arg(required_unless_present = "all", value_name = "TOKEN")]
         tokens: Vec<String>,
     },
 }
@@ -78,6 +87,11 @@ impl Command {
                 let known = list(client).await?;
                 resolve::for_each(&tokens, async |wanted| revoke(client, &known, wanted).await).await
             }
+            Self::Resume { all, tokens } => {
+                let known = list(client).await?;
+                let tokens = if all { suspended_names(&known) } else { tokens };
+                resolve::for_each(&tokens, async |wanted| resume(client, &known, wanted).await).await
+            }
         }
     }
 }
@@ -126,14 +140,33 @@ async fn list(client: &Client) -> Result<Vec<Token>> {
     ))
 }
 
+fn suspended_names(tokens: &[Token]) -> Vec<String> {
+    tokens.iter().filter(|token| token.is_suspended).map(|token| token.name.clone()).collect()
+}
+
+/// Tells the user what a restore has done to the credentials of its snapshot.
+pub async fn warn_after_restore(client: &Client) {
+    note("The join tokens are new, and everybody is signed out of the dashboard.");
+
+    let names = suspended_names(&list(client).await.unwrap_or_default());
+    if !names.is_empty() {
+        warn(format_args!(
+            "access tokens are suspended, since some may have been revoked after the snapshot: {}. Resume the others \
+             with \"swarmctl token resume TOKEN...\"",
+            names.join(", ")
+        ));
+    }
+}
+
 fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
     let now = SystemTime::now();
     tokens.retain(|token| token.kind == TokenKind::Api || !token.has_expired(now));
     tokens.sort_by_cached_key(|token| (token.name.clone(), token.meta.version));
     let row = |token: &Token| {
         let expires = match token.expires_at {
-            None => "never".into(),
             Some(_) if token.has_expired(now) => "expired".into(),
+            _ if token.is_suspended => "suspended".into(),
+            None => "never".into(),
             Some(end) => humantime::format_rfc3339_seconds(end).to_string(),
         };
         let role = [token.grant.role.name(), if token.grant.may_exec { "+exec" } else { "" }].concat();
@@ -145,6 +178,7 @@ fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
             "Stack": token.grant.stack_list(),
             "Created": units::ago(token.meta.created_at, now),
             "Expires": expires,
+            "LastUsed": token.last_used_at.map_or_else(|| "never".into(), |time| units::ago(time, now)),
         })
     };
     let columns = [
@@ -155,6 +189,7 @@ fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
         ("STACK", "Stack"),
         ("CREATED", "Created"),
         ("EXPIRES", "Expires"),
+        ("LAST USED", "LastUsed"),
     ];
     format.print(&columns, &Vec::from_iter(tokens.iter().map(row)))
 }
@@ -163,7 +198,15 @@ async fn revoke(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
     if let Some(name) = wanted.strip_prefix("user:") {
         return end_sessions(client, known, name).await;
     }
+    remove(client, &find(known, wanted).await?).await
+}
 
+async fn resume(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
+    let id = find(known, wanted).await?.id.to_string();
+    client.accounts().resume_token(ResumeTokenRequest { id }).await.answer().map(drop)
+}
+
+async fn find(known: &[Token], wanted: &str) -> Result<Token> {
     let select = |names: Vec<String>, prefixes: Vec<String>| {
         let matches = |token: &&Token| {
             (token.kind == TokenKind::Api && names.contains(&token.name))
@@ -172,8 +215,7 @@ async fn revoke(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
         std::future::ready(Ok(Vec::from_iter(known.iter().filter(matches).cloned())))
     };
     let token = resolve::find_with("token", wanted, |token: &Token| token.id.as_str(), select).await?;
-    let token = token.with_context(|| format!("no such token: {wanted}; see \"swarmctl token ls\""))?;
-    remove(client, &token).await
+    token.with_context(|| format!("no such token: {wanted}; see \"swarmctl token ls\""))
 }
 
 async fn end_sessions(client: &Client, known: &[Token], name: &str) -> Result<()> {

@@ -51,6 +51,7 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
             mac: mac_for(IpAddr::from(address)),
             addresses: vec![address.into()],
             vtep: [192, 0, 2, 2].into(),
+            sources: Vec::new(),
         }),
         earlier_ports: Vec::new(),
     }

@@ -15,7 +15,7 @@ impl Endpoint {
         let earlier = wire.earlier_ports.into_iter().filter_map(|config| PortConfig::try_from(config).ok());
         Ok(Self {
             earlier_ports: earlier.collect(),
-            peer: Arc::new(peer_from_wire(&wire.vtep, &wire.mac, &wire.addresses)?),
+            peer: Arc::new(peer_from_wire(&wire.vtep, &wire.sources, &wire.mac, &wire.addresses)?),
             node: wire.node_id.into(),
             service: wire.service_id.into(),
             service_name: wire.service_name,
@@ -36,6 +36,7 @@ impl Endpoint {
             task_id: task.into(),
             node_id: self.node.to_string(),
             vtep: self.peer.vtep.to_string(),
+            sources: self.peer.sources.iter().map(ToString::to_string).collect(),
             mac: self.peer.mac.0.to_vec(),
             addresses: self.peer.addresses.iter().map(ToString::to_string).collect(),
             service_id: self.service.to_string(),
@@ -130,10 +131,15 @@ impl NetworkEndpoints {
     }
 }
 
-pub fn peer_from_wire(vtep: &str, mac: &[u8], addresses: &[String]) -> Result<Peer, String> {
+pub fn peer_from_wire(
+    vtep: &str,
+    sources: &[String],
+    mac: &[u8],
+    addresses: &[String],
+) -> Result<Peer, String> {
     let vtep = vtep.parse().map_err(|_| format!("vtep {vtep:?} is not an IP address"))?;
     let mac = Mac(mac.try_into().map_err(|_| format!("mac has {} bytes, not 6", mac.len()))?);
-    Ok(Peer { mac, addresses: parse_addresses(addresses)?, vtep })
+    Ok(Peer { mac, addresses: parse_addresses(addresses)?, vtep, sources: parse_addresses(sources)? })
 }
 
 fn parse_addresses(texts: &[String]) -> Result<Vec<IpAddr>, String> {

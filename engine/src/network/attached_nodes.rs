@@ -81,7 +81,7 @@ impl AttachedNodes {
         own: &NodeId,
         peers: &mut Peers,
     ) -> Result<(), String> {
-        let peer: Peer = peer_from_wire(&node.vtep, &node.mac, &node.addresses)?;
+        let peer: Peer = peer_from_wire(&node.vtep, &node.sources, &node.mac, &node.addresses)?;
         if node.node_id == own.as_str() {
             self.own = Some(NodeAttachment { network: network_of(difference)?, addresses: peer.addresses });
         } else {

@@ -119,6 +119,7 @@ mod tests {
                 mac: mac_for(address),
                 addresses: vec![address, other],
                 vtep: [192, 0, 2, 1].into(),
+                sources: Vec::new(),
             }),
             node: "n1".into(),
             service: "s1".into(),

@@ -3,6 +3,7 @@
 //! The labels exist only in the JSON: the managers keep the settings.
 
 use proto::model::ClusterSpec;
+use proto::model::Underlay;
 use proto::model::setting_labels::{
     ACME_EMAIL, ALLOW_DEVICES, ALLOW_PRIVILEGED, DEFAULT_CERTIFICATE, PROXY_PROTOCOL_FROM, UNDERLAY,
 };
@@ -14,11 +15,12 @@ use settings::{SWITCH, Words};
 
 use crate::object::{Error, Object};
 
-const UNDERLAYS: Words<bool> = Words(&[("wireguard", true), ("plain", false)]);
+const UNDERLAYS: Words<Option<Underlay>> =
+    Words(&[("wireguard", Some(Underlay::Wireguard)), ("plain", Some(Underlay::Plain))]);
 
 pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
     filled([
-        (UNDERLAY, UNDERLAYS.print(spec.wireguard_underlay)),
+        (UNDERLAY, UNDERLAYS.print(spec.underlay)),
         (ACME_EMAIL, spec.acme.email.clone()),
         (
             PROXY_PROTOCOL_FROM,
@@ -38,7 +40,8 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
     let labels = &mut spec.annotations.get_or_insert_default().labels;
     let settings =
         settings::labels::take(labels).map_err(|error| invalid(json, &error.label(), error.reason))?;
-    let TaskSettings { egress, pinned_secrets, pinned_configs, privileged, devices } = settings.task;
+    let TaskSettings { egress, allow_metadata, pinned_secrets, pinned_configs, privileged, devices } =
+        settings.task;
 
     // Docker's fields come from the request, and all others from the labels.
     *spec = wire::ServiceSpec {
@@ -55,6 +58,7 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
 
     let task = spec.task.get_or_insert_default();
     task.egress = (&egress).into();
+    task.allow_metadata = allow_metadata;
 
     let container = task.container_mut();
     container.privileged = privileged;
@@ -68,19 +72,20 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
 /// Gives the swarm the labels of a request, and the settings that are among them.
 pub(crate) fn apply_to_swarm(json: &Object<'_>, spec: &mut wire::ClusterSpec) -> Result<(), Error> {
     let mut labels: Labels = json.get("Labels")?;
-    let mut take = |key: &str, words: Words<bool>| {
-        let value = labels.remove(key).map(|text| words.parse(text.trim()));
-        value.transpose().map_err(|reason| invalid(json, key, reason))
+    let mut switch = |key: &str| {
+        let text = labels.remove(key).unwrap_or_default();
+        SWITCH.parse(text.trim()).map_err(|reason| invalid(json, key, reason))
     };
 
     spec.task_policy = Some(wire::TaskPolicy {
-        allow_privileged: take(ALLOW_PRIVILEGED, SWITCH)?.unwrap_or_default(),
-        allow_devices: take(ALLOW_DEVICES, SWITCH)?.unwrap_or_default(),
+        allow_privileged: switch(ALLOW_PRIVILEGED)?,
+        allow_devices: switch(ALLOW_DEVICES)?,
     });
 
     // These stay as they are without their label, so that a client that sets its own labels cuts no node off.
-    if let Some(is_wireguard) = take(UNDERLAY, UNDERLAYS)? {
-        spec.wireguard_underlay = is_wireguard;
+    let underlay = UNDERLAYS.parse(labels.remove(UNDERLAY).unwrap_or_default().trim());
+    if let Some(underlay) = underlay.map_err(|reason| invalid(json, UNDERLAY, reason))? {
+        spec.set_underlay(underlay);
     }
     if let Some(list) = labels.remove(PROXY_PROTOCOL_FROM) {
         spec.proxy.get_or_insert_default().set_proxy_protocol_from(&list);

@@ -140,7 +140,7 @@ pub fn task_template(spec: &TaskSpec) -> json::TaskSpec {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, placement, network_mode,
         networks, log_driver, force_update,
         // Docker has no such setting, so an update keeps it.
-        network_owner: _, egress: _,
+        network_owner: _, egress: _, allow_metadata: _,
     } = spec;
     let generic = generic_resources
         .iter()

@@ -42,8 +42,12 @@ pub fn split(endpoint: &Endpoint) -> Option<Parts> {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.to_string(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.to_string(),
     };
-    let node =
-        Endpoint { node_id: endpoint.node_id.clone(), vtep: endpoint.vtep.clone(), ..Endpoint::default() };
+    let node = Endpoint {
+        node_id: endpoint.node_id.clone(),
+        vtep: endpoint.vtep.clone(),
+        sources: endpoint.sources.clone(),
+        ..Endpoint::default()
+    };
     let template = Endpoint {
         addresses: task.addresses.iter().map(family).collect(),
         service_id: endpoint.service_id.clone(),
@@ -72,6 +76,7 @@ pub fn join(node: &Endpoint, template: &Endpoint, task: &TaskFields, flags: u64)
         task_name,
         node_id: node.node_id.clone(),
         vtep: node.vtep.clone(),
+        sources: node.sources.clone(),
         mac: ethernet::interface_mac(task.addresses.iter().copied())
             .map(|mac| mac.0.into())
             .unwrap_or_default(),

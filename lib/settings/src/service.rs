@@ -28,6 +28,7 @@ pub struct ServiceSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskSettings {
     pub egress: Policy,
+    pub allow_metadata: bool,
     pub pinned_secrets: BTreeSet<String>,
     pub pinned_configs: BTreeSet<String>,
     pub privileged: bool,

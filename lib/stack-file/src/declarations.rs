@@ -61,6 +61,7 @@ impl<'a> Declarations<'a> {
 
 fn network(spec: &NetworkSpec) -> Value {
     let NetworkSpec { annotations, driver, ipv6, internal, attachable, ingress, ipam, config_from } = spec;
+    let is_default = *attachable && spec.is_attachable_by_default() && !spec.is_explicitly_attachable();
     filled(json!({
         "name": annotations.name,
         "labels": own_labels(&annotations.labels),
@@ -68,7 +69,7 @@ fn network(spec: &NetworkSpec) -> Value {
         "driver_opts": driver.options,
         "enable_ipv6": if_set(ipv6),
         "internal": if_set(internal),
-        "attachable": attachable,
+        "attachable": (!is_default).then_some(attachable),
         "ipam": filled(json!({ "config": Value::from_iter(ipam.iter().map(pool)) })),
         "x-ingress": if_set(ingress),
         "x-config-from": config_from,

@@ -31,7 +31,7 @@ fn write_task(task: &TaskSpec, key: &str, declarations: &mut Declarations<'_>) -
     let TaskSpec {
         container, limits, swap_bytes, swappiness, placement, network_mode, networks, network_owner, log_driver,
         // These are under `deploy` and `x-swarmd`.
-        reservations: _, generic_resources: _, restart: _, egress: _,
+        reservations: _, generic_resources: _, restart: _, egress: _, allow_metadata: _,
         force_update: _,
     } = task;
 

@@ -63,7 +63,9 @@ pub fn word(variant: impl Debug) -> String {
 /// Leaves out the labels that a deploy adds.
 pub fn own_labels(labels: &Labels) -> Value {
     let mut labels = labels.to_map();
-    labels.retain(|key, _| ![STACK_LABEL, STACK_IMAGE_LABEL, "swarmd.closed"].contains(&key.as_str()));
+    labels.retain(|key, _| {
+        ![STACK_LABEL, STACK_IMAGE_LABEL, proto::model::NetworkSpec::EXPLICIT_LABEL].contains(&key.as_str())
+    });
     json!(labels)
 }
 

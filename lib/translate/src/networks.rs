@@ -12,9 +12,6 @@ use proto::model::{
 
 use super::{Context, Result, Service, choice, extension, is_set, namespaces, parse, parsed};
 
-/// Tells the managers that the project itself says `attachable: false`, so that they close a network that is open.
-const CLOSED_LABEL: &str = "swarmd.closed";
-
 /// The options that a bridge keeps when it becomes an overlay.
 const KEPT_OPTIONS: [&str; 4] = ["com.docker.network.driver.mtu", ENCRYPTED, MULTICAST, POLICY_OPTION];
 
@@ -60,9 +57,9 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
     };
 
     let wanted = node.bool_of("attachable");
-    spec.attachable = wanted.unwrap_or_else(|| is_attachable_by_default(&spec));
-    if wanted == Some(false) {
-        spec.annotations.labels.insert(CLOSED_LABEL.into(), String::new());
+    spec.attachable = wanted.unwrap_or_else(|| spec.is_attachable_by_default());
+    if wanted.is_some() {
+        spec.annotations.labels.insert(NetworkSpec::EXPLICIT_LABEL.into(), String::new());
     }
     Ok(spec)
 }
@@ -73,12 +70,6 @@ fn why_dropped(option: &str) -> String {
         "" => "it has no effect: the network becomes an overlay".into(),
         suggestion => format!("it has no effect: no option has this name{suggestion}"),
     }
-}
-
-/// Any container can join a network of Compose. But any node can ask for the keys of an attachable network, so an
-/// encrypted one is attachable only on request.
-fn is_attachable_by_default(spec: &NetworkSpec) -> bool {
-    spec.driver.name == OVERLAY_DRIVER && !spec.is_encrypted()
 }
 
 fn pool(pool: &Node) -> Result<IpamConfig> {

@@ -15,13 +15,15 @@ pub(super) fn apply<'a>(
     settings: TaskSettings,
     spec: &mut ServiceSpec,
 ) {
-    let TaskSettings { egress, pinned_secrets, pinned_configs, privileged, devices } = settings;
+    let TaskSettings { egress, allow_metadata, pinned_secrets, pinned_configs, privileged, devices } =
+        settings;
 
     spec.inbound.rules.iter_mut().for_each(|rule| name_peer(context, rule));
     spec.routes.iter_mut().for_each(|route| name_route_objects(context, route));
 
     let task = Arc::make_mut(&mut spec.task);
     task.egress = egress;
+    task.allow_metadata = allow_metadata;
     task.container.privileged |= privileged;
     task.container.devices.splice(..0, devices);
     pin(context, service, DataKind::Secret, &pinned_secrets, &mut task.container);

@@ -89,6 +89,15 @@ impl accounts_server::Accounts for Accounts {
             .map(Response::new)
     }
 
+    async fn resume_token(
+        &self,
+        request: Request<ResumeTokenRequest>,
+    ) -> Result<Response<ResumeTokenResponse>, Status> {
+        tokens::resume(&self.store, &caller::actor(&request), &request.into_inner().id.into())
+            .await
+            .map(Response::new)
+    }
+
     async fn who_am_i(&self, request: Request<WhoAmIRequest>) -> Result<Response<WhoAmIResponse>, Status> {
         let (name, grant) = self.identify(&request);
         let manager_addrs = Managers::of(&self.store).addrs();

@@ -85,10 +85,11 @@ pub(super) async fn update(
     if !client.can(Capability::RouteOptions) {
         spec.proxy = cluster.spec.proxy.clone();
     }
-    if !client.can(Capability::Underlay) {
-        spec.wireguard_underlay = cluster.spec.wireguard_underlay;
+    // A client of 0.5 cannot send back that an admin has chosen the plain underlay.
+    if !client.can(Capability::Underlay) || (spec.underlay.is_none() && !cluster.spec.uses_wireguard()) {
+        spec.underlay = cluster.spec.underlay;
     }
-    if spec.wireguard_underlay && !cluster.spec.wireguard_underlay {
+    if spec.uses_wireguard() && !cluster.spec.uses_wireguard() {
         underlay::admission::check_switch(&api.store.view())?;
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;

@@ -24,6 +24,8 @@ impl Delegate {
             expires_at: None,
             parent: None,
             person: None,
+            is_suspended: false,
+            last_used_at: None,
         }))
     }
 

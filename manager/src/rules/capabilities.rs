@@ -42,7 +42,7 @@ pub(crate) fn check_proxies(tables: &Tables, needed: Capability) -> Result<(), E
     check(tables, needed)?;
 
     let mut entry_nodes = tables.nodes().iter().filter(|node| {
-        node.status.state != NodeState::Down && node.can(Capability::Routes) && !node.stays_out_of_mesh()
+        node.status.state != NodeState::Down && node.can(Capability::Routes) && !node.stays_out_of_routes()
     });
     match entry_nodes.find(|node| !node.can(needed)) {
         Some(node) => Err(Error::Precondition(must_upgrade("node", node.hostname(), needed))),

@@ -249,3 +249,14 @@ async fn virtual_addresses_follow_the_networks_and_the_mode_of_the_service() {
     world.settle(&Allocator).await;
     assert!(vips(&world, "web").is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_ingress_network_takes_no_addresses_that_a_node_could_reach() {
+    let world = World::with_nodes(0).await;
+    let mut ingress = network("ingress", &[]);
+    ingress.spec.ingress = true;
+    world.put(ingress).await;
+
+    world.settle(&Allocator).await;
+    assert_eq!(state(&world, "ingress").subnets[0].net.to_string(), "248.255.0.0/16");
+}

@@ -11,6 +11,7 @@ mod routes;
 mod sign_in;
 mod split_routes;
 mod stacks;
+mod tokens;
 
 use std::sync::Arc;
 
@@ -234,13 +235,14 @@ async fn a_stacks_token_neither_upgrades_nodes_nor_saves_a_snapshot() {
 #[tokio::test]
 async fn power_over_a_node_and_foreign_resources_need_an_admin_on_every_path() {
     type Change = fn(&mut TaskSpec);
-    let cases: [(&str, Change); 16] = [
+    let cases: [(&str, Change); 17] = [
         ("host mount /etc", |it| mount(it, MountType::Bind, "/etc", &[])),
         ("docker.sock", |it| mount(it, MountType::Bind, "/var/run/docker.sock", &[])),
         ("host mount shop_x", |it| {
             mount(it, MountType::Volume, "shop_x", &[("type", "none"), ("o", "bind"), ("device", "/")]);
         }),
         ("privileged mode", |it| it.container.privileged = true),
+        ("metadata service", |it| it.allow_metadata = true),
         ("capabilities", |it| it.container.capability_add = vec!["CAP_SYS_ADMIN".into()]),
         ("security profile", |it| {
             it.container.privileges.get_or_insert_default().apparmor = Some(AppArmorMode::Disabled);

@@ -39,6 +39,8 @@ pub struct OverlayProbe {
     pub number: u8,
     /// The tunnel addresses of the other participants, by their numbers.
     pub peers: BTreeMap<u8, IpAddr>,
+    /// The other addresses from which their packets may arrive.
+    pub sources: Vec<IpAddr>,
     pub wireguard_peers: BTreeMap<Ipv4Addr, wireguard::Peer>,
 }
 

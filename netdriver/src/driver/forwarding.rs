@@ -49,6 +49,11 @@ impl FilterTable {
         if are_wanted { self.add_rules(&exceptions) } else { self.remove_rules(&exceptions) }
     }
 
+    pub fn has_exceptions(&self) -> bool {
+        let chains = self.chains.iter().filter(|chain| is_exception_chain(&chain.name));
+        chains.flat_map(|chain| &chain.rules).any(|rule| is_exception(&rule.words))
+    }
+
     fn add_rules(&self, exceptions: &[Vec<String>]) -> Option<String> {
         let chain = self.exception_chain()?;
         let is_return = |rule: &Rule| rule.words.first().is_some_and(|word| word == "return");

@@ -12,13 +12,14 @@
 pub mod ipv6;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ethernet::{Mac, mac_for};
 use ipnet::{IpNet, Ipv4Net};
 
-use crate::desired::Tag;
+use super::metadata;
 use crate::error::Error;
+use crate::family::Family;
 use crate::kernel::nft::OwnedTable;
 use crate::kernel::state::{BridgePort, Link, LinkKind, LinkRef, NetnsState};
 use crate::key::{Netns, SandboxKey};
@@ -26,23 +27,12 @@ use crate::name;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_gateway" };
 
-/// A task must not put frames into an overlay by sending VXLAN packets to a node. The first bytes of the inner MAC addresses
-/// give such frames away, whatever the UDP port is.
-const IS_VXLAN: &str = "meta l4proto udp @th,64,32 0x08000000 @th,120,8 0";
-
-/// The rules for VXLAN frames that are addressed to a task, carry a tag, or pose as a host of the mesh.
-fn forged_frame_rules() -> [String; 3] {
-    [
-        "@th,128,16 0x0242 drop".into(),
-        format!("@th,176,8 {} drop", Tag::PREFIX),
-        "@th,176,32 0x0242a9fe drop".into(),
-    ]
-}
-
 #[derive(Debug, Clone, Copy)]
 pub struct Gateway<'a> {
     pub bridge: &'a str,
     pub subnet: Ipv4Net,
+    /// The addresses of the metadata services.
+    pub metadata: &'a [IpAddr],
 }
 
 impl Gateway<'_> {
@@ -89,20 +79,14 @@ impl Gateway<'_> {
 
     /// The chains of the nftables table, with `MARK` for its comment.
     pub fn chains(&self) -> String {
-        let Self { bridge, subnet } = self;
+        let Self { bridge, subnet, metadata } = self;
         format!(
-            r#"    chain prerouting {{
-        type filter hook prerouting priority raw; policy accept;
-        iifname "{bridge}" {IS_VXLAN} goto forged_frames
-    }}
-    chain forged_frames {{
-        {forged_frames}
-    }}
-    chain forward {{
+            r#"    chain forward {{
         type filter hook forward priority filter; policy accept;
         iifname "{bridge}" oifname "{bridge}" drop comment "MARK"
         iifname "{bridge}" ip saddr != {subnet} drop
         ct state invalid,new,untracked oifname "{bridge}" drop
+        {metadata}
     }}
     chain postrouting {{
         type nat hook postrouting priority srcnat; policy accept;
@@ -110,7 +94,7 @@ impl Gateway<'_> {
     }}
 "#,
             subnet = subnet.trunc(),
-            forged_frames = forged_frame_rules().join("\n")
+            metadata = metadata::rules(bridge, Family::V4, metadata).join("\n")
         )
     }
 }
@@ -158,7 +142,7 @@ mod tests {
     use super::*;
 
     fn gateway(subnet: &str) -> Gateway<'static> {
-        Gateway { bridge: "gw", subnet: subnet.parse().unwrap() }
+        Gateway { bridge: "gw", subnet: subnet.parse().unwrap(), metadata: &[] }
     }
 
     #[test]

@@ -173,6 +173,12 @@ pub fn is_remote(own_vtep: IpAddr, peer: &Peer) -> bool {
     peer.vtep != own_vtep && !is_of_other_family(own_vtep, peer)
 }
 
+/// The addresses from which the packets of the network's other nodes may arrive.
+pub fn senders(overlay: &Overlay) -> BTreeSet<IpAddr> {
+    let remote = overlay.peers.values().filter(|peer| is_remote(overlay.vtep(), peer));
+    remote.flat_map(|peer| peer.senders()).collect()
+}
+
 /// Such a peer cannot be reached, since a VXLAN device sends over one address family.
 pub fn is_of_other_family(local: IpAddr, peer: &Peer) -> bool {
     peer.vtep.is_ipv4() != local.is_ipv4()

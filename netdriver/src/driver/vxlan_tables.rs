@@ -7,7 +7,7 @@
 //! Invariant: while the kernel has accepted every change, its tables are those of `overlay::wanted`. If two peers claim
 //! the same address, only the whole set of peers decides which one gets it; then there are no such tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ethernet::Mac;
@@ -26,6 +26,8 @@ pub struct VxlanTables {
     neighbours: BTreeMap<IpAddr, Mac>,
     /// The number of peers behind each remote VTEP; `None` without multicast.
     flood_list: Option<BTreeMap<IpAddr, usize>>,
+    /// The number of remote peers whose packets may arrive from each address.
+    senders: BTreeMap<IpAddr, usize>,
     /// Peers that cannot be reached, with their VTEPs.
     unreachable: BTreeMap<PeerKey, IpAddr>,
 }
@@ -47,6 +49,7 @@ impl VxlanTables {
             fdb: BTreeMap::new(),
             neighbours: BTreeMap::new(),
             flood_list: overlay.multicast.then(BTreeMap::new),
+            senders: BTreeMap::new(),
             unreachable: BTreeMap::new(),
         };
         tables.update(overlay)?;
@@ -89,11 +92,15 @@ impl VxlanTables {
         self.unreachable.iter().map(|(key, vtep)| (key, *vtep))
     }
 
+    pub fn senders(&self) -> BTreeSet<IpAddr> {
+        self.senders.keys().copied().collect()
+    }
+
     fn remove(&mut self, peer: &Peer, touched: &mut PreviousEntries) {
         if !is_remote(self.own_vtep, peer) {
             return;
         }
-        self.count_peers(peer.vtep, -1, touched);
+        self.count_peer(peer, -1, touched);
         let before = self.fdb.remove(&peer.mac);
         touched.fdb.entry(peer.mac).or_insert(before);
         for address in resolved_addresses(peer) {
@@ -107,7 +114,7 @@ impl VxlanTables {
         if !is_remote(self.own_vtep, peer) {
             return Some(());
         }
-        self.count_peers(peer.vtep, 1, touched);
+        self.count_peer(peer, 1, touched);
         touched.fdb.entry(peer.mac).or_insert(None);
         let mut is_unique = self.fdb.insert(peer.mac, peer.vtep).is_none();
         for address in resolved_addresses(peer) {
@@ -117,12 +124,13 @@ impl VxlanTables {
         is_unique.then_some(())
     }
 
-    fn count_peers(&mut self, vtep: IpAddr, difference: isize, touched: &mut PreviousEntries) {
-        let Some(flood_list) = &mut self.flood_list else { return };
-        let before = flood_list.remove(&vtep).unwrap_or_default();
-        touched.flood_list.entry(vtep).or_insert(before > 0);
-        if let count @ 1.. = before.saturating_add_signed(difference) {
-            flood_list.insert(vtep, count);
+    fn count_peer(&mut self, peer: &Peer, difference: isize, touched: &mut PreviousEntries) {
+        for sender in peer.senders() {
+            count(&mut self.senders, sender, difference);
+        }
+        if let Some(flood_list) = &mut self.flood_list {
+            touched.flood_list.entry(peer.vtep).or_insert_with(|| flood_list.contains_key(&peer.vtep));
+            count(flood_list, peer.vtep, difference);
         }
     }
 
@@ -157,6 +165,14 @@ impl VxlanTables {
     }
 }
 
+/// Changes the number of peers at an address. An address without any has no entry.
+fn count(peers: &mut BTreeMap<IpAddr, usize>, address: IpAddr, difference: isize) {
+    let before = peers.remove(&address).unwrap_or_default();
+    if let count @ 1.. = before.saturating_add_signed(difference) {
+        peers.insert(address, count);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -179,7 +195,9 @@ mod tests {
                 0 => IpAddr::from([0xfd77, 0, 0, 0, 0, 0, 0, 1]),
                 host => [192, 0, 2, *host].into(),
             };
-            Arc::new(Peer { mac: mac_for(v4), addresses: std::iter::once(v4).chain(other).collect(), vtep })
+            let addresses = std::iter::once(v4).chain(other).collect();
+            let sources = Vec::from_iter(v6.then(|| IpAddr::from([10, 1, 0, *host % 2])));
+            Arc::new(Peer { mac: mac_for(v4), addresses, vtep, sources })
         };
         Overlay {
             vni: 9,
@@ -235,6 +253,7 @@ mod tests {
                     let unreachable: Vec<_> = tables.iter().flat_map(VxlanTables::unreachable_peers).map(|(key, _)| key.clone()).collect();
                     let wanted: Vec<_> = overlay::unreachable_peers(&overlay).map(|(key, _)| key.clone()).collect();
                     prop_assert_eq!(unreachable, wanted);
+                    prop_assert_eq!(tables.as_ref().unwrap().senders(), overlay::senders(&overlay));
                 } else {
                     tables = VxlanTables::new(&overlay);
                 }

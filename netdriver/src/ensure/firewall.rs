@@ -9,6 +9,8 @@ use std::fs::File;
 use std::process::Command;
 use std::time::Duration;
 
+use super::ip_forwarding::set_table;
+use crate::driver::docker_bridges;
 use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
 use crate::driver::forwarding::is_firewalld;
 use crate::family::Family;
@@ -31,25 +33,20 @@ impl Firewall {
         wanted: bool,
     ) -> Vec<Action> {
         let tables = self.host_filters(host, Hook::Forward).await;
-        change_exceptions(
-            host,
-            tables.iter().filter(|table| sees_ipv4(table) || families.contains(&Family::V6)).collect(),
-            &self.config.gateway_bridge,
-            wanted,
-        )
-        .await
+        let tables = tables.iter().filter(|table| sees_ipv4(table) || families.contains(&Family::V6));
+        let mut changes =
+            change_exceptions(host, tables.collect(), &self.config.gateway_bridge, wanted).await;
+        changes.extend(self.close_docker_bridges(host).await);
+        changes
     }
 
     /// The same for published ports. firewalld needs none, since it accepts translated connections.
     pub(crate) async fn set_port_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
         let tables = self.host_filters(host, Hook::Forward).await;
-        change_exceptions(
-            host,
-            tables.iter().filter(|table| !is_firewalld(&table.name)).collect(),
-            &name::inbound_links(),
-            wanted,
-        )
-        .await
+        let tables = tables.iter().filter(|table| !is_firewalld(&table.name));
+        let mut changes = change_exceptions(host, tables.collect(), &name::inbound_links(), wanted).await;
+        changes.extend(self.close_docker_bridges(host).await);
+        changes
     }
 
     /// The same for the bridges of local networks, with one transaction for each table.
@@ -82,7 +79,17 @@ impl Firewall {
                 );
             }
         }
+        changes.extend(self.close_docker_bridges(host).await);
         changes
+    }
+
+    async fn close_docker_bridges(&self, host: Option<&File>) -> Option<Action> {
+        let _turn = self.docker_bridges.lock().await;
+        let chains = docker_bridges::chains(&self.host_filters(host, Hook::Forward).await);
+        set_table(host, &docker_bridges::TABLE, chains).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot keep tasks from the unpublished ports of Docker's containers");
+            None
+        })
     }
 }
 

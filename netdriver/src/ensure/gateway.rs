@@ -199,7 +199,7 @@ impl NatGateway {
     }
 
     fn gateway_in(&self, subnet: Ipv4Net) -> Gateway<'_> {
-        Gateway { bridge: &self.config.gateway_bridge, subnet }
+        Gateway { bridge: &self.config.gateway_bridge, subnet, metadata: &self.config.metadata_addresses }
     }
 
     /// Restores the nftables table and the exceptions in those of other programs.
@@ -279,7 +279,7 @@ impl NatGateway {
         let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
         cache.is_ready = false;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
-        let chains = has_ipv6.then(|| ipv6::chains(gateway.bridge, self.host.has_default_route(Family::V4)));
+        let chains = has_ipv6.then(|| ipv6::chains(gateway, self.host.has_default_route(Family::V4)));
         outcome.changes.extend(set_table(file, &ipv6::TABLE, chains).await?);
         let needed = self.forwarding.for_gateway();
         outcome.changes.extend(self.firewall.set_exceptions(file, needed.families(), true).await);

@@ -84,7 +84,7 @@ impl IpForwarding {
     /// Restores the tables and the switch, if another program has changed them.
     pub(crate) async fn restore_forwarding(&self) -> Result<Outcome, Error> {
         let mut handles = self.namespaces.handles().await;
-        let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+        let host = handles.host_file().await?;
         let current = self.level.lock().await;
         let changes =
             if *current == Forwarding::Nothing { Vec::new() } else { self.forward(host, *current).await? };

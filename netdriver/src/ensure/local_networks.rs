@@ -10,24 +10,26 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use super::ip_forwarding::Forwarding;
+use super::ip_forwarding::{Forwarding, set_table};
 use super::{Covered, name_missing_kind, plan_and_apply};
 use crate::config::Config;
 use crate::desired::{Desired, LocalNetwork};
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::error::Error;
+use crate::family::Family;
 use crate::host::Host;
 use crate::host::filters::Firewall;
-use crate::kernel::link;
 use crate::kernel::state::{KernelState, Link, NetnsState};
+use crate::kernel::{conntrack, link, nf_tables};
 use crate::key::{Netns, NetworkKey};
-use crate::local::transaction::{self, WantedTable};
-use crate::local::{devices, host_access, table};
+use crate::local::table::{self, StaleFlows, TABLE};
+use crate::local::{admission, devices, host_access};
 use crate::namespaces::Namespaces;
 use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, Observed, observe_host};
-use crate::plan::Action;
+use crate::plan::{Action, Change};
 use crate::report::{Outcome, Report, Subject};
+use crate::set_table::{AppliedElements, WantedElements};
 
 /// The local networks that could not be set up, with the reasons.
 pub(super) type Failures = BTreeMap<NetworkKey, String>;
@@ -41,8 +43,8 @@ pub struct LocalCache {
     pub knows_all_devices: bool,
     /// The bridges and the table that the last call has wanted.
     pub bridges: BTreeSet<String>,
-    pub wanted: transaction::WantedTable,
-    pub table: Option<transaction::AppliedTable>,
+    pub wanted: WantedElements,
+    pub table: Option<AppliedElements>,
     /// The bridges whose exceptions in other packet filters were in order when `table` was.
     pub with_exceptions: BTreeSet<String>,
 }
@@ -225,8 +227,8 @@ impl LocalDevices {
         let is_ours =
             |network: &LocalNetwork| network.bridge().is_some_and(|name| cache.devices.contains(name));
         let is_complete = desired.local.is_complete && cache.knows_all_devices;
-        let (mut wanted, mut bridges) =
-            (WantedTable { is_complete, ..WantedTable::default() }, BTreeSet::new());
+        let mut wanted = WantedElements { is_complete, ..WantedElements::default() };
+        let mut bridges = BTreeSet::new();
         for network in desired.local.networks.values().filter(|network| is_ours(network)) {
             table::add_bridge(&mut wanted.elements, network);
             bridges.extend(network.device());
@@ -260,13 +262,22 @@ impl LocalDevices {
         let mut handles = self.namespaces.handles().await;
         handles.open(&Netns::Host).await?;
         let host = host_file(&handles);
-        let update = transaction::apply(host, &cache.wanted, cache.table.take()).await?;
+
+        let update = TABLE.apply(host, cache.wanted.clone(), cache.table.take()).await?;
+        let mut changes = update.changes;
+        for family in Family::ALL {
+            let has_ports = table::has_ports(&update.applied.elements, family);
+            let chains = has_ports.then(|| admission::chains(family));
+            changes.extend(set_table(host, &admission::table(family), chains).await?);
+        }
+        if let Some(stale) = StaleFlows::after_change(&update.before, &update.applied.elements) {
+            changes.extend(delete_flows(host, stale).await?);
+        }
+        cache.table = Some(update.applied);
+
         if update.was_read {
             cache.with_exceptions.clear();
         }
-        cache.table = Some(update.applied);
-        let mut changes: Vec<Action> =
-            update.changes.into_iter().map(|change| Action::new(&Netns::Host, change)).collect();
         let unchecked: Vec<&str> =
             cache.bridges.difference(&cache.with_exceptions).map(String::as_str).collect();
         if !unchecked.is_empty() {
@@ -275,6 +286,14 @@ impl LocalDevices {
         cache.with_exceptions.clone_from(&cache.bridges);
         Ok(Outcome { changes, errors: Vec::new() })
     }
+}
+
+async fn delete_flows(host: Option<&File>, stale: StaleFlows) -> Result<Option<Action>, Error> {
+    let deleted = nf_tables::with_socket(host, move |socket| {
+        conntrack::delete_all(socket, |found| stale.contains(found))
+    });
+    let deleted = deleted.await.map_err(|cause| Error::Ports { cause: cause.to_string() })?;
+    Ok((deleted > 0).then(|| Action::new(&Netns::Host, Change::DeleteConnections(deleted))))
 }
 
 /// A bridge must be the driver's own. A parent may be the operator's, and then stays as it is.

@@ -12,9 +12,11 @@ use super::policy::network::{OverlayPolicy, PolicyCache};
 use super::{ipsec, plan_and_apply, validate_key};
 use crate::config::Config;
 use crate::desired::{Network, Overlay};
+use crate::driver::data_path::Tunnel;
 use crate::driver::encryption_filter::{MARKS, marks};
 use crate::driver::overlay;
 use crate::driver::vxlan_tables::VxlanTables;
+use crate::ensure::data_path::DataPath;
 use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::error::Error;
 use crate::host::Host;
@@ -57,6 +59,7 @@ pub struct Overlays {
     pub(crate) namespaces: Arc<Namespaces>,
     pub(crate) host: Arc<Host>,
     pub(crate) encryption: Arc<EncryptionFilter>,
+    pub(crate) data_path: DataPath,
     pub(crate) caches: LockMap<NetworkKey, NetworkCache>,
     /// The outgoing IPsec associations that this process has created. Their keys must not be used again.
     pub(crate) used_associations: parking_lot::Mutex<BTreeSet<AssociationId>>,
@@ -140,7 +143,10 @@ impl Overlays {
         if !actions.iter().all(Action::is_table_entry) {
             return Ok(None);
         }
-        let mut outcome = self.ensure_ipsec(&mut handles, overlay).await?;
+        let senders = tables.as_ref().map_or_else(|| overlay::senders(overlay), VxlanTables::senders);
+        let tunnel = Tunnel { port: overlay.port, senders };
+        let mut outcome = self.data_path.admit(&mut handles, overlay.vni, tunnel).await?;
+        outcome.append(self.ensure_ipsec(&mut handles, overlay).await?);
         let applied = apply::apply(&mut handles, actions).await;
         let tables = tables.or_else(|| VxlanTables::new(overlay)).filter(|_| applied.errors.is_empty());
         outcome.append(applied);
@@ -181,7 +187,12 @@ impl Overlays {
         };
         outcome.append(self.ensure_ipsec(&mut handles, overlay).await?);
         let applied = plan_and_apply(&mut handles, &one(&netns, wanted), &found).await;
-        *cached_mtu = applied.errors.iter().all(is_about_one_peer).then_some(mtu);
+        // Otherwise the VNI may belong to another program's device, whose packets must keep arriving.
+        if applied.errors.iter().all(is_about_one_peer) {
+            let tunnel = Tunnel { port: overlay.port, senders: overlay::senders(overlay) };
+            outcome.append(self.data_path.admit(&mut handles, overlay.vni, tunnel).await?);
+            *cached_mtu = Some(mtu);
+        }
         *cached_tables = applied.errors.is_empty().then(|| VxlanTables::new(overlay)).flatten();
         outcome.append(applied);
         outcome.errors.extend(unreachable_peers(overlay, cached_tables.as_ref()));
@@ -296,6 +307,7 @@ impl Overlays {
         drop((cached_mtu, handles));
         if let Some(vni) = vni.filter(|_| outcome.errors.is_empty()) {
             outcome.append(self.encryption.remove_encryption(vni).await?);
+            outcome.append(self.data_path.remove(vni).await?);
         }
         Ok(outcome)
     }

@@ -23,19 +23,17 @@ use crate::kernel::{conntrack, link, netns, nf_tables};
 use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::name;
 use crate::namespaces::Namespaces;
-use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{self, Extent, observe, observe_host};
 use crate::plan::{Action, Change};
-use crate::ports::addresses;
 use crate::ports::links::{self, HOST_LINK_NUMBERS};
 use crate::ports::programs::{self, KnownPrograms};
 use crate::ports::served::ServedPorts;
 use crate::ports::stale_connections::StaleConnections;
 use crate::ports::transaction::{self, AppliedTables};
+use crate::ports::{addresses, first_users};
 use crate::report::{Outcome, Report, Subject};
 
-/// The time between two searches for programs on published ports. The kernel does not report new listeners. It gives
-/// them the clients of other machines at once, so only clients on the host itself and the report are late.
+/// The time between two searches for programs on published ports. The kernel does not report new listeners.
 const PROGRAM_SEARCH_PERIOD: Duration = Duration::from_secs(5);
 
 /// The host's part of published ports.
@@ -260,9 +258,9 @@ impl Ports {
             return Ok(Outcome::default());
         }
         let mut handles = self.namespaces.handles().await;
-        let host = host_file(&mut handles).await?;
+        let host = handles.host_file().await?;
         if changed.iter().any(|port| wanted.published(*port).count() != before.published(*port).count()) {
-            wanted.taken = find_programs(host, &wanted, cache).await?;
+            wanted.taken = self.find_programs(host, &wanted, cache).await?;
         }
         let needed = if wanted.is_empty() { Forwarding::Nothing } else { Forwarding::Ports };
         let (forwarding, mut changes) = (self.forwarding.require_forwarding(host, needed).await?, Vec::new());
@@ -299,7 +297,7 @@ impl Ports {
             return Ok(Outcome::default());
         }
         let mut handles = self.namespaces.handles().await;
-        let host = host_file(&mut handles).await?;
+        let host = handles.host_file().await?;
         let known = cache.tables.take().map(|applied| (&wanted, applied));
         let (tables, count) = transaction::apply(host, &wanted, known).await?;
         cache.tables = Some(tables);
@@ -339,22 +337,48 @@ impl Ports {
             return Ok(Vec::new());
         }
         let mut handles = self.namespaces.handles().await;
-        let found =
-            netns::run_in(host_file(&mut handles).await?, move || addresses::lacking(restricted)).await;
+        let found = netns::run_in(handles.host_file().await?, move || addresses::lacking(restricted)).await;
         found.flatten().map_err(|cause| Error::file("read", "the host's addresses", cause))
     }
 
     async fn search_programs(&self) -> Result<(), Error> {
         let mut cache = self.cache.lock().await;
         let mut wanted = self.served.borrow().clone();
-        let taken =
-            find_programs(host_file(&mut self.namespaces.handles().await).await?, &wanted, &mut cache)
-                .await?;
+        let mut handles = self.namespaces.handles().await;
+        let taken = self.find_programs(handles.host_file().await?, &wanted, &mut cache).await?;
+        drop(handles);
+
         if taken != wanted.taken {
             wanted.taken = taken;
             drop(self.serve(wanted, false, &mut cache).await?);
         }
         Ok(())
+    }
+
+    async fn find_programs(
+        &self,
+        host: Option<&File>,
+        served: &ServedPorts,
+        cache: &mut PortsCache,
+    ) -> Result<BTreeMap<Port, Vec<TakenPort>>, Error> {
+        let record = first_users::record_path(&self.namespaces.config);
+        let served = served.clone();
+        let mut known = std::mem::take(&mut cache.programs);
+
+        let find = move || {
+            let mut listeners = programs::listeners();
+            listeners.retain(|(port, listener)| {
+                served.published(*port).any(|frontend| programs::competes(listener, &frontend.restriction))
+            });
+            // Without its record, a port still has to be served.
+            if let Err(error) = first_users::keep_entitled(&record, &served.ports(), &mut listeners) {
+                tracing::warn!(%error, path = %record.display(), "cannot record who has published ports");
+            }
+            (programs::name(&listeners, &mut known), known)
+        };
+        let (taken, known) = netns::run_in(host, find).await.map_err(unreadable_sockets)?;
+        cache.programs = known;
+        Ok(taken)
     }
 
     /// The first of the ports that a program has, so that no address is left on which it could be published.
@@ -371,7 +395,7 @@ impl Ports {
             programs::name(&listeners, &mut BTreeMap::new()).into_values().flatten().next()
         };
         let mut handles = self.namespaces.handles().await;
-        netns::run_in(host_file(&mut handles).await?, find).await.map_err(unreadable_sockets)
+        netns::run_in(handles.host_file().await?, find).await.map_err(unreadable_sockets)
     }
 
     /// Returns whether the host sends connections to this port to a task.
@@ -384,28 +408,6 @@ impl Ports {
 fn taken_ports(served: &mut watch::Receiver<ServedPorts>) -> (Vec<TakenPort>, bool) {
     let served = served.borrow_and_update();
     (served.taken.values().flatten().cloned().collect(), !served.is_empty())
-}
-
-async fn host_file<'a>(handles: &'a mut NetnsHandles<'_>) -> Result<Option<&'a File>, Error> {
-    Ok(handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref()))
-}
-
-async fn find_programs(
-    host: Option<&File>,
-    served: &ServedPorts,
-    cache: &mut PortsCache,
-) -> Result<BTreeMap<Port, Vec<TakenPort>>, Error> {
-    let (served, mut known) = (served.clone(), std::mem::take(&mut cache.programs));
-    let find = move || {
-        let mut listeners = programs::listeners();
-        listeners.retain(|(port, listener)| {
-            served.published(*port).any(|frontend| programs::competes(listener, &frontend.restriction))
-        });
-        (programs::name(&listeners, &mut known), known)
-    };
-    let (taken, known) = netns::run_in(host, find).await.map_err(unreadable_sockets)?;
-    cache.programs = known;
-    Ok(taken)
 }
 
 fn unreadable_sockets(cause: std::io::Error) -> Error {

@@ -16,6 +16,8 @@ pub type HostFilterCache = BTreeMap<Hook, (u32, Arc<Vec<FilterTable>>)>;
 pub struct Firewall {
     pub(crate) config: Arc<Config>,
     pub(crate) cache: parking_lot::Mutex<HostFilterCache>,
+    /// Held while the table for Docker's bridges is brought up to date.
+    pub(crate) docker_bridges: tokio::sync::Mutex<()>,
 }
 
 impl Firewall {

@@ -15,7 +15,10 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM};
 
-use crate::driver::{encryption_filter, forwarding, forwarding_guard, gateway, return_path};
+use crate::driver::{
+    data_path, docker_bridges, encryption_filter, forwarding, forwarding_guard, gateway, metadata,
+    return_path,
+};
 use crate::error::Error;
 use crate::kernel::netlink::blocking::{RECEIVE_BYTES, Reply};
 use crate::kernel::netlink::notifications::{Notifications, Received};
@@ -88,7 +91,7 @@ pub async fn host_changes(
     let mut handles = namespaces.handles().await;
     let path = handles.path(&Netns::Host);
     let failed = |cause| Error::file("watch", &path, cause);
-    let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+    let host = handles.host_file().await?;
     let subscribe = || {
         let subscriptions = sources.into_iter().map(Subscription::new).collect::<io::Result<Vec<_>>>()?;
         io::Result::Ok((subscriptions, Subscription::new(Source::DamagedDevices(Suspects::default()))?))
@@ -145,16 +148,20 @@ impl Source {
                 has_gateway_changed.fetch_or(is_about_gateway, Ordering::Relaxed);
                 let others = [
                     encryption_filter::TABLE.name,
+                    metadata::GRANTS.table.name,
                     forwarding_guard::TABLE.name,
                     return_path::TABLE.name,
                     Restricted::TABLE.name,
                     barriers::TABLE,
                     WIREGUARD_TABLE,
                 ];
-                is_about_gateway || table.is_some_and(|table| others.contains(&table))
+                // The driver adds a sender whenever a node joins one of its networks.
+                let harms_data_path =
+                    table == Some(data_path::TABLE.table.name) && message.kind != message::NEW_ELEMENT;
+                is_about_gateway || harms_data_path || table.is_some_and(|table| others.contains(&table))
             }
             Self::Ports => {
-                let is_own = |table| [ports::TABLE, local::table::TABLE.name].contains(&table);
+                let is_own = |table| [ports::TABLE, local::table::TABLE.table.name].contains(&table);
                 text(message, table::NAME).is_some_and(is_own) || may_lack_exceptions(message)
             }
             Self::Ipsec => matches!(message.kind, FLUSH_ASSOCIATIONS | FLUSH_POLICIES),
@@ -191,18 +198,20 @@ impl Source {
     }
 }
 
-/// Returns whether another program has set up its packet filter, or changed the rules in the place for exceptions there.
+/// Returns whether another program has set up its packet filter, or changed the rules in the place for exceptions there,
+/// or whether Docker has other bridges.
 /// The driver's own exceptions are also reported. They are in order then, so nothing follows from that.
 fn may_lack_exceptions(message: &Reply) -> bool {
     match message.kind {
+        message::DELETE_RULE if text(message, rule::TABLE) == Some(docker_bridges::TABLE.name) => true,
         // firewalld creates an empty table first, and its chains in a later transaction.
         message::NEW_CHAIN if text(message, chain::TABLE).is_some_and(forwarding::is_firewalld) => {
             text(message, chain::NAME) == Some(forwarding::FIREWALLD_FORWARD_CHAIN)
         }
         message::NEW_CHAIN => text(message, chain::NAME).is_some_and(forwarding::is_exception_chain),
-        message::NEW_RULE | message::DELETE_RULE => {
-            text(message, rule::CHAIN).is_some_and(forwarding::is_exception_chain)
-        }
+        message::NEW_RULE | message::DELETE_RULE => text(message, rule::CHAIN).is_some_and(|chain| {
+            forwarding::is_exception_chain(chain) || docker_bridges::are_named_in(chain)
+        }),
         _ => false,
     }
 }
@@ -308,6 +317,7 @@ mod tests {
             ),
             is_relevant(message::NEW_CHAIN, &in_filter.clone().text(3, "DOCKER-USER")),
             is_relevant(message::NEW_RULE, &in_filter.clone().text(2, "DOCKER-USER")),
+            is_relevant(message::NEW_RULE, &in_filter.clone().text(2, "DOCKER-BRIDGE")),
             is_relevant(message::DELETE_RULE, &in_filter.clone().text(2, "ufw-user-forward")),
         ] {
             assert_eq!(relevant, (true, true));

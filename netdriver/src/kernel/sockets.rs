@@ -22,6 +22,8 @@ const LISTEN: &str = "0A";
 pub struct Listener {
     pub local: SocketAddr,
     pub inode: u64,
+    /// The user who has created the socket.
+    pub uid: u32,
 }
 
 /// The sockets that wait for clients in the namespace of the calling thread. UDP sockets do unless they are connected.
@@ -33,7 +35,11 @@ pub fn listeners(transport: Transport) -> Vec<Listener> {
         let sockets = lines(&file).filter_map(|line| parse(&line));
         // The kernel lists the listeners of TCP first, and a busy host has very many other sockets.
         let sockets = sockets.take_while(move |socket| socket.is_listening || transport != Transport::Tcp);
-        sockets.filter(|socket| !socket.has_peer).map(|Socket { local, inode, .. }| Listener { local, inode })
+        sockets.filter(|socket| !socket.has_peer).map(|Socket { local, inode, uid, .. }| Listener {
+            local,
+            inode,
+            uid,
+        })
     };
     ["", "6"].into_iter().flat_map(|suffix| of_file(format!("{}{suffix}", transport.name()))).collect()
 }
@@ -47,10 +53,12 @@ fn lines(file: &str) -> impl Iterator<Item = String> + use<> {
 /// Parses a line of `/proc/net/sctp/eps`, which ends with the addresses of the socket. `None` unless it listens.
 fn parse_sctp(line: &str) -> Option<Vec<Listener>> {
     let fields: Vec<&str> = line.split_whitespace().collect();
-    let [_, _, _, "10", _, port, _, inode, ref addresses @ ..] = fields[..] else { return None };
-    let (port, inode) = (port.parse().ok()?, inode.parse().ok()?);
+    let [_, _, _, "10", _, port, uid, inode, ref addresses @ ..] = fields[..] else { return None };
+    let port = port.parse().ok()?;
+    let inode = inode.parse().ok()?;
+    let uid = uid.parse().ok()?;
     let addresses = addresses.iter().filter_map(|address| address.trim_start_matches('*').parse().ok());
-    Some(addresses.map(|address| Listener { local: SocketAddr::new(address, port), inode }).collect())
+    Some(addresses.map(|address| Listener { local: SocketAddr::new(address, port), inode, uid }).collect())
 }
 
 /// The addresses on which TCP sockets listen in the namespace of the calling thread.
@@ -104,6 +112,7 @@ struct Socket {
     is_listening: bool,
     has_peer: bool,
     inode: u64,
+    uid: u32,
 }
 
 /// Parses a line of `/proc/net/tcp` or `/proc/net/udp`. Addresses are words of four bytes in the CPU's byte order.
@@ -121,6 +130,7 @@ fn parse(line: &str) -> Option<Socket> {
         is_listening: *fields.get(3)? == LISTEN,
         has_peer: !fields.get(2)?.ends_with(":0000"),
         inode: fields.get(9)?.parse().ok()?,
+        uid: fields.get(7)?.parse().ok()?,
     })
 }
 
@@ -132,11 +142,11 @@ mod tests {
     fn listening_sockets_are_parsed() {
         let line = |local: &str, state: &str| {
             format!(
-                "   0: {local} 00000000:0000 {state} 00000000:00000000 00:00000000 00000000     0        0 77 1 0 100 0 0 10 0"
+                "   0: {local} 00000000:0000 {state} 00000000:00000000 00:00000000 00000000    33        0 77 1 0 100 0 0 10 0"
             )
         };
         let socket = |local: &str, is_listening| {
-            Some(Socket { local: local.parse().unwrap(), is_listening, has_peer: false, inode: 77 })
+            Some(Socket { local: local.parse().unwrap(), is_listening, has_peer: false, inode: 77, uid: 33 })
         };
         assert_eq!(parse(&line("0100007F:1F90", "0A")), socket("127.0.0.1:8080", true));
         assert_eq!(parse(&line("00000000000000000000000001000000:0050", "0A")), socket("[::1]:80", true));

@@ -13,8 +13,10 @@ use crate::kernel::conntrack::Connection;
 use crate::kernel::nf_tables::{Elements, Value};
 use crate::kernel::nft::OwnedTable;
 use crate::ports::host_table::{backend_value, port_key};
+use crate::set_table::SetTable;
 
-pub const TABLE: OwnedTable = OwnedTable { family: "inet", name: "swarmd_bridges" };
+pub const TABLE: SetTable =
+    SetTable { table: OwnedTable { family: "inet", name: "swarmd_bridges" }, chains: CHAINS, sets: &SETS };
 
 const BRIDGES: &str = "bridges";
 const INTERNAL: &str = "internal";
@@ -25,12 +27,15 @@ const SAME_BRIDGE: &str = "same_bridge";
 /// The maps of the ports on all addresses, and of those on one address.
 const PORTS: [&str; 2] = ["ip_ports", "ip6_ports"];
 const ADDRESS_PORTS: [&str; 2] = ["ip_address_ports", "ip6_address_ports"];
+/// The keys of those maps, since a rule cannot use a map as a set before Linux 6.5.
+const PORT_KEYS: [&str; 2] = ["ip_port_keys", "ip6_port_keys"];
+const ADDRESS_PORT_KEYS: [&str; 2] = ["ip_address_port_keys", "ip6_address_port_keys"];
 /// The bridges in these gateway modes, for IPv4 and for IPv6.
 const ROUTED: [&str; 2] = ["ip_routed", "ip6_routed"];
 const UNPROTECTED: [&str; 2] = ["ip_unprotected", "ip6_unprotected"];
 /// The ports at which sandboxes on routed bridges are reached by their own addresses.
 const OPEN_PORTS: [&str; 2] = ["ip_open_ports", "ip6_open_ports"];
-pub const SETS: [&str; 15] = [
+const SETS: [&str; 19] = [
     BRIDGES,
     INTERNAL,
     MASQUERADED,
@@ -40,6 +45,10 @@ pub const SETS: [&str; 15] = [
     PORTS[1],
     ADDRESS_PORTS[0],
     ADDRESS_PORTS[1],
+    PORT_KEYS[0],
+    PORT_KEYS[1],
+    ADDRESS_PORT_KEYS[0],
+    ADDRESS_PORT_KEYS[1],
     ROUTED[0],
     ROUTED[1],
     UNPROTECTED[0],
@@ -48,11 +57,12 @@ pub const SETS: [&str; 15] = [
     OPEN_PORTS[1],
 ];
 
-/// Connections that `published` does not translate reach the port's socket, which relays them.
+/// A connection from another machine passes the host's `input` chains first, and `admission` sends it on. The number is
+/// the driver's device group. Connections that `published` does not translate reach the port's socket, which relays them.
 ///
 /// In `postrouting`, a client on a bridge gets the host's address, so that the replies pass the host again. A packet that
 /// br_netfilter has translated and bridged has no input device there.
-pub const CHAINS: &str = r#"    set bridges { type ifname; }
+const CHAINS: &str = r#"    set bridges { type ifname; }
     set internal { type ifname; }
     set masqueraded { type ifname; }
     set without_icc { type ifname; }
@@ -63,6 +73,10 @@ pub const CHAINS: &str = r#"    set bridges { type ifname; }
     set ip6_unprotected { type ifname; }
     set ip_open_ports { type inet_proto . inet_service . ipv4_addr; }
     set ip6_open_ports { type inet_proto . inet_service . ipv6_addr; }
+    set ip_port_keys { type inet_proto . inet_service; }
+    set ip6_port_keys { type inet_proto . inet_service; }
+    set ip_address_port_keys { type inet_proto . inet_service . ipv4_addr; }
+    set ip6_address_port_keys { type inet_proto . inet_service . ipv6_addr; }
     map ip_ports { type inet_proto . inet_service : ipv4_addr . inet_service; }
     map ip6_ports { type inet_proto . inet_service : ipv6_addr . inet_service; }
     map ip_address_ports { type inet_proto . inet_service . ipv4_addr : ipv4_addr . inet_service; }
@@ -83,7 +97,19 @@ pub const CHAINS: &str = r#"    set bridges { type ifname; }
     chain prerouting {
         type nat hook prerouting priority -100; policy accept;
         ip daddr 127.0.0.0/8 return comment "MARK"
+        iif != "lo" iifgroup != 0x7377726d return comment "MARK"
         iifname != @without_icc fib daddr type local jump published comment "MARK"
+    }
+    chain from_outside {
+        ip6 saddr fe80::/10 return comment "MARK"
+        meta l4proto . th dport . ip daddr @ip_address_port_keys meta priority set 7377:7270 comment "MARK"
+        meta l4proto . th dport . ip6 daddr @ip6_address_port_keys meta priority set 7377:7270 comment "MARK"
+        meta nfproto ipv4 meta l4proto . th dport @ip_port_keys meta priority set 7377:7270 comment "MARK"
+        meta nfproto ipv6 meta l4proto . th dport @ip6_port_keys meta priority set 7377:7270 comment "MARK"
+    }
+    chain input {
+        type filter hook input priority 999; policy accept;
+        ct state new,invalid iif != "lo" iifgroup != 0x7377726d fib daddr type local goto from_outside comment "MARK"
     }
     chain output {
         type nat hook output priority -100; policy accept;
@@ -151,12 +177,19 @@ pub fn add_ports(elements: &mut Elements, attachment: &LocalAttachment) {
             continue;
         };
         let (key, index) = (key(port.protocol, port.host_port), usize::from(family == Family::V6));
-        let place = match port.host_address.is_unspecified() {
-            true => (PORTS[index], key),
-            false => (ADDRESS_PORTS[index], [key, octets(&port.host_address)].concat()),
+        let (map, keys, key) = if port.host_address.is_unspecified() {
+            (PORTS[index], PORT_KEYS[index], key)
+        } else {
+            (ADDRESS_PORTS[index], ADDRESS_PORT_KEYS[index], [key, octets(&port.host_address)].concat())
         };
-        elements.insert(place, backend_value(&target));
+        elements.insert((keys, key.clone()), Value::None);
+        elements.insert((map, key), backend_value(&target));
     }
+}
+
+pub fn has_ports(elements: &Elements, family: Family) -> bool {
+    let index = usize::from(family == Family::V6);
+    elements.keys().any(|(set, _)| [PORT_KEYS[index], ADDRESS_PORT_KEYS[index]].contains(set))
 }
 
 fn key(transport: Transport, number: u16) -> Vec<u8> {

@@ -73,6 +73,11 @@ impl<'a> NetnsHandles<'a> {
         Ok(Some(NetnsHandle { file, netlink, indices: Mutex::default() }))
     }
 
+    /// Opens the host's namespace. `None` stands for the process's own.
+    pub async fn host_file(&mut self) -> Result<Option<&File>, Error> {
+        Ok(self.open(&Netns::Host).await?.and_then(|host| host.file.as_ref()))
+    }
+
     /// A namespace that is open already.
     pub fn get(&self, netns: &Netns) -> Option<&NetnsHandle> {
         self.open.get(netns)

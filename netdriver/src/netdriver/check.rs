@@ -14,6 +14,7 @@ use netlink_packet_route::RouteNetlinkMessage;
 use super::Netdriver;
 use crate::config::Config;
 use crate::desired::{Service, Services};
+use crate::driver::data_path;
 use crate::driver::gateway::{self, Gateway};
 use crate::family::Family;
 use crate::feature::{Feature, MissingFeature};
@@ -79,18 +80,18 @@ impl Netdriver {
     async fn try_scripts(&self, namespace: &File) -> Vec<Trial> {
         // Any subnet will do: this one is for documentation (RFC 5737).
         let subnet = Ipv4Net::new_assert([192, 0, 2, 0].into(), 24);
-        let chains = Gateway { bridge: &self.config.gateway_bridge, subnet }.chains();
+        let chains = Gateway { bridge: &self.config.gateway_bridge, subnet, metadata: &[] }.chains();
         let nat = nft::write(Some(namespace), gateway::TABLE.with_chains(chains)).await;
         if matches!(nat, Err(nft::Error::NotInstalled)) {
             return vec![encryption(&encryption_support::missing_for_ipsec(namespace).await.join(", "))];
         }
 
         let policy = if mangling::is_forbidden() { Feature::POLICY_MANGLING } else { Feature::POLICY };
-        let bridges = local::table::TABLE.with_chains(local::table::CHAINS).creation();
         vec![
             (Feature::NAT, nat.map_err(|error| error.to_string())),
             (Feature::PORTS, nft::probe(namespace, ports::transaction::example_tables()).await),
-            (Feature::LOCAL_BRIDGES, nft::probe(namespace, bridges).await),
+            (Feature::DATA_PATH, nft::probe(namespace, data_path::TABLE.creation()).await),
+            (Feature::LOCAL_BRIDGES, nft::probe(namespace, local::table::TABLE.creation()).await),
             encryption(self.missing_for_encryption()),
             (policy, self.overlays.policy.support.clone()),
         ]

@@ -122,14 +122,14 @@ impl Netdriver {
             let is_overlay =
                 |subject: &Subject| matches!(subject, Subject::Network(key) if !failures.contains_key(key));
             let network_failed = report.errors.iter().any(|(subject, _)| is_overlay(subject));
-            report.append(
-                self.encryption
-                    .audit_encryption_filter(desired, network_failed || covered.spares_networks)
-                    .await,
-            );
+            let keep_all = network_failed || covered.spares_networks;
+            report.append(self.encryption.audit_encryption_filter(desired, keep_all).await);
+            report
+                .append(Report::new(&Subject::Host, self.overlays.data_path.audit(desired, keep_all).await));
             report.append(self.gateway.audit_gateway(desired).await);
             report.append(Report::new(&Subject::Gateway, self.forwarding.audit_forwarding().await));
         }
+        self.metadata.ensure(desired, covered, &mut report).await;
         self.policy.ensure(desired, covered, &mut report).await;
         report
     }

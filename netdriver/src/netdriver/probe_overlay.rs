@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::Netdriver;
 use crate::diagnosis::overlay_probe::{OverlayProbe, Received};
+use crate::driver::data_path::Tunnel;
 use crate::driver::filter_match::Protocol;
 use crate::driver::filter_table::{BlockingFilter, Hook};
 use crate::driver::inbound::Inbound;
@@ -45,10 +46,20 @@ impl Netdriver {
 
         let mut handles = self.namespaces.handles().await;
         let socket = probe.open(&open_host(&mut handles).await?.netlink, mtu).await?;
+        let data_path = &self.overlays.data_path;
+        let tunnel = Tunnel {
+            port: probe.port,
+            senders: probe.peers.values().chain(&probe.sources).copied().collect(),
+        };
+        drop(data_path.admit(&mut handles, probe.vni, tunnel).await.map_err(io::Error::other)?);
         drop(handles);
 
+        // If this call is cancelled, the next audit removes the probe from the data path.
+        let exchanges = probe.exchange(socket, mtu).await;
+        drop(data_path.remove(probe.vni).await.map_err(io::Error::other)?);
+
         let mut reports = Vec::new();
-        for (number, exchange) in probe.exchange(socket, mtu).await {
+        for (number, exchange) in exchanges {
             let mut report =
                 PeerReport { number, received: exchange.received, incoming: None, outgoing: None };
             if !exchange.is_complete() {

@@ -10,7 +10,9 @@ impl Netdriver {
     /// forwarding, and the exceptions in the packet filters of other programs. It may run at the same time as other calls.
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
+        report.append(Report::new(&Subject::Host, self.overlays.data_path.restore().await));
         report.append(self.restore_wireguard().await);
+        report.append(Report::new(&Subject::Gateway, self.metadata.restore().await));
         // The packet filters of others can be long, and most reports are not about them.
         if self.gateway.has_changed.swap(false, Ordering::Relaxed) {
             let restored = Report::new(&Subject::Gateway, self.gateway.restore_gateway().await);

@@ -48,8 +48,11 @@ pub enum Change {
         name: String,
         device: String,
     },
-    /// Updates the table of the bridges, by so many changes.
-    UpdateBridges(usize),
+    /// Changes so many elements in the sets of the host's table of this name.
+    UpdateElements {
+        name: &'static str,
+        count: usize,
+    },
     /// Adds exceptions to the nftables table of another program, which let the packets between tasks and the outside
     /// pass, or removes them.
     SetExceptions {
@@ -161,7 +164,9 @@ impl fmt::Display for Action {
             Change::AddRoute(route) => write!(f, "add route {route}"),
             Change::DeleteRoute(route) => write!(f, "delete route {route}"),
             Change::ReturnDevice { name, device } => write!(f, "{name}: move to the host as {device}"),
-            Change::UpdateBridges(count) => write!(f, "update the rules of bridges: {count} changes"),
+            Change::UpdateElements { name, count } => {
+                write!(f, "update nftables table {name}: {count} changes")
+            }
             Change::UpdatePolicy(count) => write!(f, "update the network policy: {count} changes"),
             Change::UpdatePorts(count) => write!(f, "update published ports: {count} changes"),
             Change::SetExceptions { table, wanted: true } => {

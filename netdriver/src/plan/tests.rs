@@ -137,8 +137,12 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
     let local: IpAddr = [192, 168, 0, 1].into();
     let peers = peers.iter().map(|(number, vtep)| {
         let address: IpAddr = [10, 0, 0, *number].into();
-        let peer =
-            Peer { mac: mac_for(address), addresses: vec![address], vtep: [192, 168, 0, *vtep].into() };
+        let peer = Peer {
+            mac: mac_for(address),
+            addresses: vec![address],
+            vtep: [192, 168, 0, *vtep].into(),
+            sources: Vec::new(),
+        };
         (PeerKey::new(number.to_string()), Arc::new(peer))
     });
     Overlay {
@@ -161,7 +165,7 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
 
 /// A node with networks `a` (and `b`), and sandboxes on `a` or on both, with or without outbound access.
 fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u32) -> KernelState {
-    let gateway = Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap() };
+    let gateway = Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap(), metadata: &[] };
     let mut kernel = KernelState::from([(Netns::Host, gateway.wanted())]);
     let names: Vec<_> = ["a", "b"].iter().zip(vnis).collect();
     for (name, vni) in &names {
@@ -186,6 +190,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             ingress: None,
             local: None,
             egress: Default::default(),
+            reaches_metadata: false,
         };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
@@ -251,7 +256,8 @@ fn a_device_keeps_its_routes_and_neighbours_when_its_address_is_replaced() {
     let [old, apart, overlapping] =
         ["10.1.0.2/24", "10.2.0.2/24", "10.1.0.3/24"].map(|net| net.parse().unwrap());
     let host = |address| {
-        let mut state = Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap() }.wanted();
+        let mut state =
+            Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap(), metadata: &[] }.wanted();
         let link = state.links.get_mut("gw").unwrap();
         link.addresses = BTreeSet::from([address]);
         link.routes.insert("10.9.0.0/16".parse().unwrap());

@@ -1,9 +1,8 @@
 //! The contents of the host's tables `ip swarmd_ports` and `ip6 swarmd_ports`. Pure.
 //!
 //! The first packet of a connection is not translated on arrival, so that it passes the `input` chains of the host's
-//! firewall. After them it is dropped, and a copy of it (`dup`) starts at the `output` hook, where the connections of
-//! the host's own programs start too. Both are translated there. Later packets belong to a tracked connection, so the
-//! kernel translates and forwards them on arrival.
+//! firewall. `resend` then takes it to the `output` hook, where the connections of the host's own programs start too.
+//! Both are translated there.
 //!
 //! Maps lead from a port to its chains. A chain is named after a hash of its rules, so all ports with the same number of
 //! backends and the same restrictions share their chains, and a change of the backends changes only elements.
@@ -14,8 +13,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::links;
 use super::served::ServedPorts;
+use super::{links, resend};
 use crate::desired::Transport::{self, Sctp, Tcp, Udp};
 use crate::desired::{Frontend, Port};
 use crate::driver::gateway;
@@ -40,9 +39,7 @@ pub const RETIRED_SETS: [&str; 3] = ["tcp_backends", "udp_backends", "sctp_backe
 /// The veth pair that leads to the task resets it.
 const NUMBER: &str = "meta priority";
 const PORT: &str = "meta l4proto . th dport";
-const AFTER_CONNTRACK: &str = "type filter hook prerouting priority -199";
-/// Holds if a program of the host has a socket for the packet.
-const HAS_SOCKET: &str = "socket transparent <= 1";
+const AFTER_CONNTRACK: &str = "filter hook prerouting priority -199";
 /// The frontends of a port number their backends in blocks of this size. A change to one frontend's backends therefore
 /// does not renumber the next frontend's, which could send a packet to the wrong service.
 const FRONTEND_NUMBERS: u32 = 1 << 16;
@@ -78,9 +75,9 @@ const fn backends_map(transport: Transport) -> &'static str {
 pub fn contents(family: Family, served: &ServedPorts, ports: &BTreeSet<Port>) -> Contents {
     let mut contents = Contents::default();
     let chains = incoming_chains(family).into_iter().chain(translating_chains(family, served));
-    contents.chains.extend(
-        chains.map(|(name, hook, rules)| (name.to_owned(), Chain { hook: hook.map(String::from), rules })),
-    );
+    for (name, hook, rules) in chains {
+        contents.add_fixed_chain(name, hook, rules);
+    }
     for port in ports {
         contents.add_port(family, served, *port);
     }
@@ -92,10 +89,9 @@ type FixedChain = (&'static str, Option<&'static str>, Vec<String>);
 /// The chains that decide which packets go on.
 fn incoming_chains(family: Family) -> Vec<FixedChain> {
     let (ip, links, loopback) = (family.name(), name::inbound_links(), loopback(family));
-    let (localhost, routable, neighbours) = match family {
-        Family::V4 => ("127.0.0.1", "", None),
+    let (routable, neighbours) = match family {
+        Family::V4 => ("", None),
         Family::V6 => (
-            "::1",
             "ip6 saddr != fe80::/10 ",
             Some("icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"),
         ),
@@ -107,46 +103,33 @@ fn incoming_chains(family: Family) -> Vec<FixedChain> {
     let from_tasks = from_tasks.into_iter().chain(replies.chain(["drop"]).map(str::to_owned)).collect();
     // Without a socket, the host would answer a stray packet of a translated connection with a reset.
     let input = vec![format!("ct state new,invalid iif != \"lo\" {routable}{PORT} vmap @{ADMISSIONS}")];
-    let keep = format!("{HAS_SOCKET} accept");
-    let send_on =
-        vec![keep.clone(), format!("ct state new dup to {localhost} device \"lo\""), "drop".to_owned()];
-    let refuse = vec![keep, "meta l4proto tcp reject with tcp reset".to_owned(), "reject".to_owned()];
+    let send_on = vec![resend::copy(family), "drop".to_owned()];
+    let refuse = vec!["meta l4proto tcp reject with tcp reset".to_owned(), "reject".to_owned()];
     let forward = vec!["ct status dnat accept".to_owned(), format!("oifname \"{links}\" drop")];
     vec![
         ("guard", Some(AFTER_CONNTRACK), guard),
         ("from_tasks", None, from_tasks),
-        ("input", Some("type filter hook input priority 1000"), input),
+        ("input", Some(resend::AFTER_FIREWALL), input),
         ("send_on", None, send_on),
         ("refuse", None, refuse),
-        ("forward", Some("type filter hook forward priority 0"), forward),
+        ("forward", Some("filter hook forward priority 0"), forward),
     ]
 }
 
 /// The chains that translate the first packet of a connection.
 fn translating_chains(family: Family, served: &ServedPorts) -> Vec<FixedChain> {
-    // `dup` exempts its copy from connection tracking. Setting a zone undoes that.
-    let track = format!("ct state untracked {PORT} @{PORTS} ct zone set 0");
+    let is_published = format!("{PORT} @{PORTS}");
     let translate = format!("{PORT} vmap @{TRANSLATIONS}");
-    // The copy of a datagram that came in fragments cannot be fragmented at the `output` hook. So it goes through the
-    // loopback device, and is translated when it arrives from there.
     let mtu = served
         .ingress
         .as_ref()
         .map_or(links::MIN_HOST_LINK_MTU, |(_, mtu)| links::MIN_HOST_LINK_MTU.min(*mtu));
-    let track_sent = vec![format!("oif \"lo\" meta length <= {mtu} {track}")];
-    // The kernel reassembles no untracked fragments.
-    let is_fragment = if family == Family::V4 { "ip frag-off & 0x3fff != 0" } else { "exthdr frag exists" };
-    let track_received = vec![
-        "iif != \"lo\" accept".to_owned(),
-        format!("ct state untracked {is_fragment} ct zone set 0"),
-        track,
-    ];
     vec![
-        ("track_received", Some("type filter hook prerouting priority -450"), track_received),
-        ("track_sent", Some("type filter hook output priority -290"), track_sent),
-        ("output", Some("type nat hook output priority -100"), vec![translate.clone()]),
-        ("looped", Some("type nat hook prerouting priority -100"), vec![format!("iif \"lo\" {translate}")]),
-        ("postrouting", Some("type nat hook postrouting priority 90"), source_translations(family, served)),
+        ("track_received", Some(resend::RECEIVED), resend::track_received(family, &is_published)),
+        ("track_sent", Some(resend::SENT), resend::track_sent(&is_published, mtu)),
+        ("output", Some("nat hook output priority -100"), vec![translate.clone()]),
+        ("looped", Some("nat hook prerouting priority -100"), vec![format!("iif \"lo\" {translate}")]),
+        ("postrouting", Some("nat hook postrouting priority 90"), source_translations(family, served)),
     ]
 }
 
@@ -177,6 +160,10 @@ fn loopback(family: Family) -> &'static str {
 }
 
 impl Contents {
+    fn add_fixed_chain(&mut self, name: &str, hook: Option<&str>, rules: Vec<String>) {
+        self.chains.insert(name.to_owned(), Chain { hook: hook.map(|hook| format!("type {hook}")), rules });
+    }
+
     fn add_port(&mut self, family: Family, served: &ServedPorts, port: Port) {
         let ip = family.name();
         let taken: Vec<IpAddr> = served
@@ -224,7 +211,7 @@ impl Contents {
         // Every packet that the host receives pays for this lookup, so it is added only for a restricted port.
         if !guard.is_empty() {
             let rules = vec![format!("{PORT} vmap @{GUARDS}")];
-            self.chains.insert("restrict".to_owned(), Chain { hook: Some(AFTER_CONNTRACK.into()), rules });
+            self.add_fixed_chain("restrict", Some(AFTER_CONNTRACK), rules);
         }
         for (map, rules) in [(GUARDS, guard), (ADMISSIONS, admission), (TRANSLATIONS, translation)] {
             self.add_chain(map, port, rules);

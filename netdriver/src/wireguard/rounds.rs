@@ -14,7 +14,6 @@ use super::{Key, Peers, Wireguard};
 use crate::error::Error;
 use crate::kernel::netns;
 use crate::kernel::wireguard::DeviceSocket;
-use crate::key::Netns;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// Peers that begin to answer within this time are switched together.
@@ -65,14 +64,14 @@ impl Wireguard {
 
     async fn open_probes(&self) -> Result<Probes, Error> {
         let mut handles = self.namespaces.handles().await;
-        let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+        let host = handles.host_file().await?;
         netns::run_in(host, Probes::open).await.and_then(|opened| opened).map_err(failed)
     }
 
     /// Returns the public key of the device.
     async fn apply(&self, paths: &mut Paths, peers: &Peers) -> Result<Key, Error> {
         let mut handles = self.namespaces.handles().await;
-        let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+        let host = handles.host_file().await?;
         let found = with_socket(host, DeviceSocket::read).await?;
         let changes = paths.plan(peers, &found);
         if !changes.is_empty() {

@@ -9,6 +9,8 @@ use std::io::{BufRead, BufReader};
 use std::net::IpAddr;
 use std::process::{Child, Command, Stdio};
 
+use crate::closed::frames::Frame;
+use crate::closed::outsiders::{Sender, Target, add_sandboxes};
 use crate::lab::*;
 use netdriver::{Desired, Encryption, EncryptionPeer, Handover, HostChange, Incarnation, Scope, Secret};
 
@@ -269,12 +271,13 @@ async fn no_cleartext_packet_is_accepted() {
     inject(intruder, 10);
     assert_eq!((accepted_frames(one), dropped(one)[0]), (before.0, before.1 + 5), "with a peer");
 
-    // Without the table the same packets are accepted, so the test would notice them.
+    // Without the tables the same packets are accepted, so the test would notice them.
     succeeded(&one.inside("nft delete table inet swarmd_encryption"));
+    succeeded(&one.inside("nft delete table inet swarmd_data_path"));
     inject(intruder, 10);
     assert_eq!(accepted_frames(one), before.0 + 5);
     let mended = ensure_all(one, &desired[0]).await;
-    assert_eq!(mended, ["host: drop cleartext packets of 1 encrypted networks"]);
+    assert!(mended.contains(&"host: drop cleartext packets of 1 encrypted networks".into()), "{mended:?}");
     inject(intruder, 10);
     assert_eq!(accepted_frames(one), before.0 + 5);
 }
@@ -390,4 +393,25 @@ async fn a_new_incarnation_has_new_keys_and_loses_no_packet() {
     let after = spis(&ipsec_state(&hosts[0]));
     assert_eq!(after.len(), 3);
     assert!(spis(&before).iter().all(|spi| !after.contains(spi)), "{before:?} {after:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a kernel with ESP: see guest"]
+async fn a_node_encrypts_nothing_but_its_own_vxlan_packets() {
+    let (hosts, _switch) = hosts(2).await;
+    let mut desired = encrypted(&hosts);
+    add_sandboxes(&mut desired[1], &hosts[1], 2);
+    ensure_each(&hosts, &desired).await;
+
+    let target = Target::new((&hosts[0], "t0"), (&hosts[1], "t1"), VNI);
+    let senders = Sender::all_on(&hosts[1], "a node");
+    let frames = Vec::from_iter(Frame::all(VNI));
+    let from_all = || {
+        senders.iter().for_each(|sender| sender.send_frames(hosts[0].vtep, &frames));
+        Vec::from_iter(target.senders())
+    };
+    assert_eq!(from_all(), [""; 0]);
+
+    succeeded(&hosts[1].inside("nft delete table inet swarmd_data_path"));
+    assert!(from_all().contains(&"user on a node".into()), "the frames are valid");
 }

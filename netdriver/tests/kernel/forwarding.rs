@@ -100,6 +100,41 @@ async fn bridges_of_others_work_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tasks_reach_only_the_published_ports_of_docker() {
+    let (hosts, _switch) = with_two_networks().await;
+    let host = &hosts[0];
+    let _container = hosts[2].run_inside(|| std::net::TcpListener::bind("0.0.0.0:80").unwrap());
+    run_all(host, &["ip link add docker0 up type bridge", "ip link set lan1 master docker0"]);
+    run_all(host, &["ip addr flush dev lan1", "ip addr add 10.88.0.1/24 dev docker0"]);
+    run_all(
+        host,
+        &[
+            "iptables-nft -N DOCKER-USER",
+            "iptables-nft -N DOCKER-ISOLATION-STAGE-2",
+            "iptables-nft -A FORWARD -j DOCKER-USER",
+            "iptables-nft -P FORWARD DROP",
+            "iptables-nft -t nat -A PREROUTING -p tcp --dport 9090 -j DNAT --to 10.88.0.2:80",
+        ],
+    );
+    ensure_all(host, &published()).await;
+    let connects = |to: &'static str, timeout| {
+        host.run_in_sandbox("task", move || {
+            std::net::TcpStream::connect_timeout(&to.parse().unwrap(), timeout).is_ok()
+        })
+    };
+    assert!(connects("10.88.0.2:80", TIMEOUT), "the bridge is not Docker's yet");
+
+    let mut reports = host.driver.host_changes().await.unwrap();
+    run_all(host, &["iptables-nft -A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP"]);
+    assert_eq!(restore(host, &mut reports).await, ["host: set nftables table swarmd_docker"]);
+    assert!(connects("192.168.77.1:9090", TIMEOUT));
+    assert!(!connects("10.88.0.2:80", SILENCE));
+
+    ensure_all(host, &Desired::default()).await;
+    assert!(!host.traces().contains("swarmd_docker"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_network_manager_removes_is_reported_and_restored() {
     let (hosts, _switch) = hosts(2).await;
     let (host, mut desired) = (&hosts[0], published());

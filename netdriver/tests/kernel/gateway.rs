@@ -15,6 +15,7 @@ fn outbound(count: usize) -> Desired {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     Desired {
         sandboxes: (0..count).map(|n| (format!("t{n}").into(), sandbox.clone())).collect(),

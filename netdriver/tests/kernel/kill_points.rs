@@ -28,6 +28,7 @@ fn desired_state(name: &str) -> Desired {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     let service = |backends: &[u16]| {
         let backends = backends.iter().map(|number| addresses(9, *number)[0].addr()).collect();

@@ -21,6 +21,9 @@ use nix::sched::{CloneFlags, setns};
 
 use crate::pings::Pings;
 
+/// The lab's addresses that stand for a cloud's metadata service.
+pub const METADATA: [&str; 2] = ["192.168.77.253", "fd77::253"];
+
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
 pub struct Host {
@@ -101,7 +104,11 @@ impl Drop for Switch {
 }
 
 async fn open(netns: &str, dir: PathBuf) -> Netdriver {
-    let config = Config { host_netns: Some(format!("/run/netns/{netns}").into()), ..Config::new(dir) };
+    let config = Config {
+        host_netns: Some(format!("/run/netns/{netns}").into()),
+        metadata_addresses: METADATA.map(|address| address.parse().unwrap()).into(),
+        ..Config::new(dir)
+    };
     Netdriver::open(config).await.unwrap()
 }
 
@@ -259,7 +266,10 @@ pub fn attachment(network: &str, vni: u8, number: u16) -> Attachment {
 
 pub fn peer(vni: u8, number: u16, vtep: IpAddr) -> (PeerKey, Arc<Peer>) {
     let addresses: Vec<IpAddr> = addresses(vni, number).iter().map(|net| net.addr()).collect();
-    (PeerKey::new(format!("e{number}")), Arc::new(Peer { mac: mac_for(addresses[0]), addresses, vtep }))
+    (
+        PeerKey::new(format!("e{number}")),
+        Arc::new(Peer { mac: mac_for(addresses[0]), addresses, vtep, sources: Vec::new() }),
+    )
 }
 
 /// The desired state of each host: one network with one sandbox. The sandbox of host `i` is endpoint `10 + i`.
@@ -278,6 +288,7 @@ pub fn joined(hosts: &[Host], network: &str, vni: u8) -> Vec<Desired> {
             ingress: None,
             local: None,
             egress: Default::default(),
+            reaches_metadata: false,
         };
         all.push(Desired {
             networks: [(NetworkKey::new(network), overlay.into())].into(),

@@ -153,3 +153,36 @@ async fn the_socket_of_a_port_keeps_programs_off_it_and_relays_between_families(
     server.send_to(b"!", server.recv_from(&mut [0]).unwrap().1).unwrap();
     assert_eq!(client.recv(&mut [0; 2]).unwrap(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_port_obeys_the_hosts_firewall() {
+    let (hosts, _switch) = hosts(2).await;
+    let (host, neighbour) = (&hosts[0], &hosts[1]);
+    let mut ports =
+        ["0.0.0.0:8080", "[::]:8080", "192.168.77.1:8081"].map(|at| forward(Transport::Tcp, at)).to_vec();
+    ports.push(forward(Transport::Udp, "0.0.0.0:8080"));
+    let web = LocalAttachment { ports, ..on(&bridge(1, true), 0, 2) };
+    ensure_all(host, &local(&[("web", &[web]), ("other", &[on(&bridge(2, true), 0, 2)])])).await;
+    serve(host, "web");
+
+    succeeded(&host.inside("nft add table inet mine"));
+    succeeded(&host.inside("nft add chain inet mine input { type filter hook input priority 0 ; }"));
+    succeeded(&host.inside("nft add rule inet mine input th dport 8080-8081 drop"));
+    let published = ["192.168.77.1:8080", "[fd77::1]:8080", "192.168.77.1:8081"];
+    for port in published {
+        assert_eq!(neighbour.run_inside(client(port, SILENCE)), "", "{port}");
+    }
+    assert_eq!(host.run_in_sandbox("other", client(published[0], TIMEOUT)), "10.1.0.1");
+
+    succeeded(&host.inside("nft flush chain inet mine input"));
+    let seen = published.map(|port| neighbour.run_inside(client(port, TIMEOUT)));
+    assert_eq!(seen, ["192.168.77.2", "fd77::2", "192.168.77.2"]);
+
+    let server = host.run_in_sandbox("web", || UdpSocket::bind("0.0.0.0:80").unwrap());
+    server.set_read_timeout(Some(TIMEOUT)).unwrap();
+    for bytes in [1, 1400, 5000] {
+        neighbour.bind_udp("0.0.0.0:0").send_to(&vec![0; bytes], published[0]).unwrap();
+        let (received, sender) = server.recv_from(&mut [0; 5000]).unwrap();
+        assert_eq!((received, sender.ip()), (bytes, neighbour.vtep));
+    }
+}

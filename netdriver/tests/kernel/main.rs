@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod bridges;
+mod closed;
 mod diagnosis;
 mod drivers;
 mod encryption;

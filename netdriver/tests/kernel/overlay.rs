@@ -180,7 +180,7 @@ async fn only_changed_peers_are_updated() {
     red.peers.remove(&PeerKey::new("e1000"));
     red.peers.extend([peer(9, 1001, "192.168.77.8".parse().unwrap()), peer(9, 5000, vtep)]);
     let changes = ensure(host, &desired, Scope::network("red")).await;
-    assert_eq!(changes.len(), 3 + 1 + 3, "{changes:?}");
+    assert_eq!(changes.len(), 3 + 1 + 3 + 1, "one change admits the new node: {changes:?}");
     let moved = succeeded(&host.in_network("red", "bridge fdb show dev vx0"));
     assert_eq!(moved.matches("dst 192.168.77.8").count(), 1);
     assert_eq!(moved.matches("dst 192.168.77.9").count(), 999);
@@ -229,8 +229,12 @@ async fn whole_tables_are_compared_where_updates_do_not_suffice() {
     assert_eq!(tunnels().len(), 3);
 
     // An entry that the kernel refuses is reported as an error, and tried again with the next change.
-    let strange =
-        Peer { vtep: far, mac: Mac([1, 2, 3, 4, 5, 6]), addresses: vec!["10.9.0.77".parse().unwrap()] };
+    let strange = Peer {
+        vtep: far,
+        sources: Vec::new(),
+        mac: Mac([1, 2, 3, 4, 5, 6]),
+        addresses: vec!["10.9.0.77".parse().unwrap()],
+    };
     let multicast = (PeerKey::new("e7"), Arc::new(strange));
     let before: Vec<_> = desired.overlay(&red).unwrap().peers.clone().into_iter().collect();
     peers(&mut desired, &[before.clone(), vec![multicast]].concat());
@@ -255,6 +259,7 @@ async fn a_task_cannot_receive_the_traffic_of_another() {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     desired[0].sandboxes.insert("thief".into(), thief);
     for (host, desired) in hosts.iter().zip(&desired) {

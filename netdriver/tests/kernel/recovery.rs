@@ -86,7 +86,8 @@ async fn outbound_access_returns_when_the_kernel_reports_that_its_rules_are_gone
         ["nft flush ruleset", "nft delete table ip swarmd_gateway", "nft flush table ip swarmd_gateway"]
     {
         succeeded(&hosts[0].inside(damage));
-        assert_eq!(restore(&hosts[0], &mut reports).await[0], "host: set nftables table", "{damage}");
+        // The kernel may report another table of the driver first.
+        while !restore(&hosts[0], &mut reports).await.contains(&"host: set nftables table".into()) {}
         assert!(has_connectivity(&hosts[0]), "not restored: {damage}");
         assert_eq!(ensure_all(&hosts[0], &desired[0]).await, [""; 0], "an audit finds nothing: {damage}");
     }
@@ -117,6 +118,7 @@ async fn a_damaged_network_is_repaired_for_a_new_sandbox() {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     desired[0].sandboxes.insert("late".into(), late);
     ensure(&hosts[0], &desired[0], Scope::sandbox("late")).await;
@@ -161,6 +163,7 @@ async fn twenty_sandboxes_are_created_concurrently() {
                     ingress: None,
                     local: None,
                     egress: Default::default(),
+                    reaches_metadata: false,
                 },
             )
         })
@@ -200,6 +203,7 @@ async fn undesired_networks_and_sandboxes_are_removed() {
             ingress: None,
             local: None,
             egress: Default::default(),
+            reaches_metadata: false,
         },
     );
     ensure_all(&hosts[0], &less).await;

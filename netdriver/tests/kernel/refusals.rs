@@ -87,6 +87,7 @@ async fn a_failed_sandbox_does_not_affect_others() {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     desired.sandboxes.insert("lost".into(), lost);
     let report = host.driver.ensure(&desired, Scope::All).await;

@@ -90,6 +90,7 @@ fn desired(hosts: &[Host], own: usize) -> Desired {
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     let here = places.iter().filter(|(_, host)| *host == own);
     Desired {
@@ -136,6 +137,7 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
     overlay.peers = [peer(VNI, 10, hosts[1].vtep)].into_iter().collect();
     for (number, host) in hosts.iter().enumerate() {
         let peer = Peer {
+            sources: Vec::new(),
             mac: ethernet::mac_for(address(number)),
             addresses: vec![address(number).into()],
             vtep: host.vtep,
@@ -154,6 +156,7 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
         ingress: Some(attachment("mesh", VNI, 10)),
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     Desired {
         networks: [(NetworkKey::new("mesh"), overlay.into())].into(),

@@ -43,6 +43,7 @@ fn desired(host: &Host, tasks: std::ops::Range<u16>, services: Services) -> Desi
         ingress: None,
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     Desired {
         networks: [(NetworkKey::new("red"), overlay.into())].into(),

@@ -35,6 +35,7 @@ pub fn published() -> Desired {
             .into(),
         local: None,
         egress: Default::default(),
+        reaches_metadata: false,
     };
     let networks = [("red", overlay(9, vtep)), ("mesh", Overlay { ingress: true, ..overlay(8, vtep) })];
     Desired {

@@ -7,6 +7,8 @@ use ethernet::wireguard::PORT;
 use netdriver::wireguard::{Device, Peer, Peers, Status, Wireguard};
 use tokio::task::JoinSet;
 
+use crate::closed::frames::Frame;
+use crate::closed::outsiders::{Sender, Target, add_sandboxes};
 use crate::lab::*;
 
 const TUNNEL_ADDRESSES: [Ipv4Addr; 2] = [Ipv4Addr::new(169, 254, 64, 1), Ipv4Addr::new(169, 254, 64, 2)];
@@ -77,6 +79,33 @@ async fn the_tunnel_carries_only_overlays_and_outlives_the_driver() {
     assert!(program.recv(&mut [0]).is_err(), "a peer has reached a program of the host");
 
     wireguard(&hosts[0]).set_device(None).await.unwrap();
-    let traces = hosts[0].traces();
-    assert!(!traces.contains("swarm_wg") && !traces.contains("swarmd_wireguard"), "{traces}");
+    let left = succeeded(&hosts[0].inside("ip link")) + &succeeded(&hosts[0].inside("nft list tables"));
+    assert!(!left.contains("swarm_wg") && !left.contains("swarmd_wireguard"), "{left}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a kernel with WireGuard: see guest"]
+async fn only_vxlan_devices_get_a_frame_through_the_tunnel() {
+    let (mut hosts, _switch) = hosts(3).await;
+    let below = hosts[0].vtep;
+    connect(&mut hosts[..2]).await;
+    let mut desired = joined(&hosts[..2], "red", 9);
+    add_sandboxes(&mut desired[1], &hosts[1], 2);
+    ensure_all(&hosts[0], &desired[0]).await;
+    ensure_all(&hosts[1], &desired[1]).await;
+
+    let target = Target::new((&hosts[0], "t0"), (&hosts[1], "t1"), 9);
+    let mut senders = Sender::all_on(&hosts[1], "a node");
+    senders.push(Sender::program(&hosts[2], "stranger"));
+    let frames = Vec::from_iter(Frame::all(9));
+    let from_all = || {
+        for node in [below, hosts[0].vtep] {
+            senders.iter().for_each(|sender| sender.send_frames(node, &frames));
+        }
+        Vec::from_iter(target.senders())
+    };
+    assert_eq!(from_all(), [""; 0]);
+
+    succeeded(&hosts[1].inside("nft delete table inet swarmd_data_path"));
+    assert_eq!(from_all(), ["user on a node"], "the frames are valid");
 }

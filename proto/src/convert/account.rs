@@ -71,6 +71,8 @@ impl TryFrom<wire::Token> for Token {
             expires_at: time_in("expires_at", token.expires_at)?,
             parent: optional_id(token.parent_id),
             person: token.person.map(Person::from),
+            is_suspended: token.suspended,
+            last_used_at: time_in("last_used_at", token.last_used_at)?,
         })
     }
 }
@@ -86,6 +88,8 @@ impl From<&Token> for wire::Token {
             expires_at: token.expires_at.and_then(time_out),
             parent_id: token.parent.as_ref().map(ToString::to_string).unwrap_or_default(),
             person: token.person.clone().map(wire::Person::from),
+            suspended: token.is_suspended,
+            last_used_at: token.last_used_at.and_then(time_out),
         }
     }
 }

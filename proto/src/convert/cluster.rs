@@ -9,7 +9,7 @@ use super::scalar::{
 use super::{Error, Within};
 use crate::model::{
     AcmeConfig, CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens,
-    OrchestrationConfig, ProxyConfig, RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
+    OrchestrationConfig, ProxyConfig, RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy, Underlay,
 };
 use crate::wire;
 use crate::wire::external_ca::CaProtocol;
@@ -87,8 +87,18 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
             proxy: spec.proxy.unwrap_or_default().try_into().within("proxy")?,
             acme: AcmeConfig::try_from(spec.acme.unwrap_or_default()).within("acme")?,
-            wireguard_underlay: spec.wireguard_underlay,
+            underlay: match (spec.wireguard_underlay, spec.plain_underlay) {
+                (true, _) => Some(Underlay::Wireguard),
+                (false, is_chosen) => is_chosen.then_some(Underlay::Plain),
+            },
         })
+    }
+}
+
+impl wire::ClusterSpec {
+    pub fn set_underlay(&mut self, underlay: Underlay) {
+        self.wireguard_underlay = underlay == Underlay::Wireguard;
+        self.plain_underlay = underlay == Underlay::Plain;
     }
 }
 
@@ -115,7 +125,8 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
             task_policy: Some(spec.task_policy.into()),
             acme: (spec.acme != Default::default()).then(|| spec.acme.clone().into()),
             proxy: (spec.proxy != ProxyConfig::default()).then(|| (&spec.proxy).into()),
-            wireguard_underlay: spec.wireguard_underlay,
+            wireguard_underlay: spec.uses_wireguard(),
+            plain_underlay: spec.underlay == Some(Underlay::Plain),
         }
     }
 }

@@ -38,6 +38,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
             networks,
             network_owner: optional_id(spec.network_owner),
             egress: spec.egress.try_into().within("egress")?,
+            allow_metadata: spec.allow_metadata,
             log_driver: spec.log_driver.map(Into::into),
             force_update: spec.force_update,
         })
@@ -63,6 +64,7 @@ impl From<&TaskSpec> for wire::TaskSpec {
             networks: networks_out(spec),
             network_owner: spec.network_owner.clone().unwrap_or_default(),
             egress: (&spec.egress).into(),
+            allow_metadata: spec.allow_metadata,
             force_update: spec.force_update,
             attachment: None,
             generic: None,

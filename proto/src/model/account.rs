@@ -128,6 +128,10 @@ pub struct Token {
     pub parent: Option<TokenId>,
     /// Set for a session from a sign-in through OIDC.
     pub person: Option<Person>,
+    /// A restore has brought the token back, and it may have been revoked since the snapshot.
+    pub is_suspended: bool,
+    /// Up to an hour before its last use.
+    pub last_used_at: Option<SystemTime>,
 }
 
 impl Token {

@@ -44,7 +44,21 @@ pub struct ClusterSpec {
     pub task_policy: TaskPolicy,
     pub acme: AcmeConfig,
     pub proxy: ProxyConfig,
-    pub wireguard_underlay: bool,
+    /// `None`: plain, as long as no public network is crossed.
+    pub underlay: Option<Underlay>,
+}
+
+impl ClusterSpec {
+    pub fn uses_wireguard(&self) -> bool {
+        self.underlay == Some(Underlay::Wireguard)
+    }
+}
+
+/// How the packets of overlay networks travel between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Underlay {
+    Plain,
+    Wireguard,
 }
 
 /// The settings of the proxy that apply before a connection's route is known.

@@ -22,6 +22,10 @@ pub const MAX_VNI: u32 = (1 << 24) - 1;
 /// The UDP port that is assigned to VXLAN (RFC 7348, section 8).
 pub const DEFAULT_VXLAN_PORT: u16 = 4789;
 
+/// The pool of a swarm whose admin has named none.
+pub const DEFAULT_ADDRESS_POOL: IpNet =
+    IpNet::new_assert(IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 0)), 8);
+
 /// The mask length of the smallest IPv4 subnet that has room for a gateway and a task.
 pub const MAX_IPV4_MASK: u8 = 30;
 
@@ -91,6 +95,21 @@ pub struct NetworkSpec {
 }
 
 impl NetworkSpec {
+    /// Marks a network in a stack's spec whose project says `attachable` itself, with either value. The network does not
+    /// get this label.
+    pub const EXPLICIT_LABEL: &str = "swarmd.closed";
+
+    /// Returns whether this network of a stack's spec is attachable on every node.
+    pub fn is_explicitly_attachable(&self) -> bool {
+        self.attachable && self.annotations.labels.get(Self::EXPLICIT_LABEL).is_some()
+    }
+
+    /// Any container can join a network of Compose. But a node that joins gets the keys, so an encrypted network is
+    /// attachable only on request.
+    pub fn is_attachable_by_default(&self) -> bool {
+        !self.is_node_local() && !self.is_encrypted()
+    }
+
     /// The network only holds settings for other networks: it has no subnets, and no task can be attached to it.
     pub fn is_config_only(&self) -> bool {
         self.driver.name == CONFIG_ONLY_DRIVER

@@ -17,6 +17,9 @@ use crate::capabilities::{self, Capabilities, Capability};
 /// from which the node reaches the managers.
 pub const VTEP_LABEL: &str = "swarm.data-path-addr";
 
+/// Engine label with the address of the node's own device from which its tunnels begin. NAT may hide it from the managers.
+pub const LOCAL_ADDR_LABEL: &str = "swarm.local-addr";
+
 /// Engine label with the MTU of the device below the node's VXLAN tunnels.
 pub const MTU_LABEL: &str = "swarm.mtu";
 
@@ -104,6 +107,19 @@ impl Node {
     pub fn data_path_addr(&self) -> Option<IpAddr> {
         let named = self.description.as_ref().and_then(|d| d.engine.labels.get(VTEP_LABEL));
         named.unwrap_or(&self.status.addr).parse().ok()
+    }
+
+    /// The addresses other than its VTEP from which the node's VXLAN packets may arrive. A neighbour sees the node's own
+    /// address, and a node beyond a NAT router sees the one that the managers see.
+    pub fn tunnel_sources(&self) -> Vec<String> {
+        let known = self.local_addr().into_iter().chain(self.status.addr.parse().ok());
+        let others = known
+            .filter(|addr| self.wireguard.is_none() && !addr.is_loopback() && Some(*addr) != self.vtep());
+        BTreeSet::from_iter(others).iter().map(IpAddr::to_string).collect()
+    }
+
+    pub fn local_addr(&self) -> Option<IpAddr> {
+        self.engine_label(LOCAL_ADDR_LABEL)?.parse().ok()
     }
 
     /// The MTU below the node's tunnels, if it has reported one.
@@ -211,6 +227,16 @@ impl Node {
     pub fn stays_out_of_mesh(&self) -> bool {
         let label = self.spec.annotations.labels.get(INGRESS_LABEL);
         label.is_some_and(|value| ["false", "no", "off", "0"].iter().any(|no| value.eq_ignore_ascii_case(no)))
+    }
+
+    /// Such a node gets no routes and none of their keys. No client reaches a worker behind a NAT router, unless its
+    /// operator has named a public address for it, or has labelled it.
+    pub fn stays_out_of_routes(&self) -> bool {
+        let is_hidden = self.role == Role::Worker
+            && self.nat_addr().is_some()
+            && self.engine_label(VTEP_LABEL).is_none()
+            && self.spec.annotations.labels.get(INGRESS_LABEL).is_none();
+        is_hidden || self.stays_out_of_mesh()
     }
 
     pub fn engine_label(&self, key: &str) -> Option<&str> {

@@ -28,6 +28,8 @@ pub struct TaskSpec {
     pub force_update: u64,
     /// The rules for the task's connections to the outside.
     pub egress: Policy,
+    /// The task may reach the clouds' metadata services.
+    pub allow_metadata: bool,
 }
 
 impl TaskSpec {

@@ -36,7 +36,7 @@ impl WireguardReport {
 impl Node {
     /// The public address of a node of the WireGuard underlay, if it is behind NAT.
     pub fn nat_addr(&self) -> Option<IpAddr> {
-        let local = self.wireguard.as_ref()?.report.local?;
+        let local = self.wireguard.as_ref()?.report.local.or_else(|| self.local_addr())?;
         self.data_path_addr().into_iter().chain(self.status.addr.parse().ok()).find(|addr| *addr != local)
     }
 }

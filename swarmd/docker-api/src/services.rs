@@ -174,7 +174,7 @@ fn new_spec(
     let shown = |task: &TaskSpec| {
         let mut template = task_template(task);
         insert_defaults(&mut template);
-        (template, labels::of_container(&task.container), task.egress.clone())
+        (template, labels::of_container(&task.container), task.egress.clone(), task.allow_metadata)
     };
     if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;

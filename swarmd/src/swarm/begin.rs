@@ -8,7 +8,7 @@ use identity::bootstrap::Join;
 use identity::{Credentials, Dialer, JoinToken, RootCa, Subject, UnlockKey, issuance};
 use manager::features::cluster::{FirstNode, Init, NetworkDefaults};
 use proto::local::{InitRequest, JoinRequest};
-use proto::model::{Availability, ClusterId, ClusterSpec, NodeId, Role};
+use proto::model::{Availability, ClusterId, ClusterSpec, NodeId, Role, Underlay};
 use proto::raft::IdentifyRequest;
 use proto::raft::raft_client::RaftClient;
 use proto::wire::node_spec;
@@ -34,12 +34,8 @@ impl Swarm {
             None,
             &locals,
         )?;
-        let settings = InitSettings::read(request)?;
-        if settings.spec.wireguard_underlay && context.netdriver.wireguard.is_none() {
-            let reason =
-                "this machine's kernel lacks WireGuard: install the module wireguard, and restart swarmd";
-            return Err(Error::Invalid { field: "--underlay", reason: reason.into() });
-        }
+        let mut settings = InitSettings::read(request)?;
+        settings.choose_underlay(&record, context.netdriver.wireguard.is_some())?;
         let begun = create(context, record, settings).await;
         undo_on_error(context, begun)
     }
@@ -102,6 +98,25 @@ struct InitSettings {
 }
 
 impl InitSettings {
+    fn choose_underlay(&mut self, record: &Record, has_wireguard: bool) -> Result<(), Error> {
+        const LACK: &str =
+            "this machine's kernel lacks WireGuard: install the module wireguard, and restart swarmd";
+        let address = record.data_path.unwrap_or(record.advertise.ip());
+
+        let reason = match self.spec.underlay {
+            None if manager::is_public(address) => {
+                self.spec.underlay = Some(Underlay::Wireguard);
+                format!(
+                    "{address} is a public address, so the traffic of tasks must be encrypted, but {LACK}; or accept \
+                     the cleartext with --underlay plain"
+                )
+            }
+            Some(Underlay::Wireguard) => LACK.into(),
+            None | Some(Underlay::Plain) => return Ok(()),
+        };
+        if has_wireguard { Ok(()) } else { Err(Error::Invalid { field: "--underlay", reason }) }
+    }
+
     fn read(request: InitRequest) -> Result<Self, Error> {
         let too_large = |field, value: u32| Error::Invalid { field, reason: format!("{value} is too large") };
         let mut spec = request.spec.unwrap_or_default();

@@ -32,8 +32,8 @@ use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
 use netdriver::wireguard;
 use proto::model::{
-    ContainerAttachment, DEFAULT_VXLAN_PORT, IPV6_EGRESS_LABEL, MTU_LABEL, Node, NodeConditions,
-    SHUTDOWN_LABEL, TlsInfo,
+    ContainerAttachment, DEFAULT_VXLAN_PORT, IPV6_EGRESS_LABEL, LOCAL_ADDR_LABEL, MTU_LABEL, Node,
+    NodeConditions, SHUTDOWN_LABEL, TlsInfo,
 };
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, SessionMessage, SessionRequest};
@@ -237,6 +237,11 @@ impl<'a> Session<'a> {
         plugins.add_to(&mut description);
         let mtu = context.tunnel_address.mtu(manager).await;
         description.engine.labels.extend(mtu.map(|mtu| (MTU_LABEL.to_owned(), mtu.to_string())));
+        let source = context.tunnel_address.source(manager).await.ok();
+        description
+            .engine
+            .labels
+            .extend(source.map(|source| (LOCAL_ADDR_LABEL.to_owned(), source.to_string())));
         if routes.has_ipv6_egress() {
             description.engine.labels.insert(IPV6_EGRESS_LABEL.into(), true.to_string());
         }

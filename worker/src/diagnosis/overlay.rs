@@ -12,12 +12,14 @@ pub async fn probe(networks: &Networks, question: wire::ProbeOverlay) -> Result<
     let underlay = networks.underlay().ok_or(NO_TUNNEL_ADDRESS)?;
     let number = |number| u8::try_from(number).map_err(|error| with_causes(&error));
     let peers = question.peers.iter().map(|peer| Ok((number(peer.number)?, parse_address(&peer.vtep)?)));
+    let sources = question.peers.iter().flat_map(|peer| &peer.sources).map(|text| parse_address(text));
     let probe = OverlayProbe {
         vni: question.vni,
         local: underlay.local,
         port: underlay.port,
         number: number(question.number)?,
         peers: peers.collect::<Result<_, String>>()?,
+        sources: sources.collect::<Result<_, _>>()?,
         wireguard_peers: question.wireguard_peers.into_iter().filter_map(wireguard_peer::parse).collect(),
     };
 

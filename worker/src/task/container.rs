@@ -192,6 +192,7 @@ pub(super) fn resources(spec: &TaskSpec) -> Resources {
         container, limits, reservations, swap_bytes, swappiness,
         // The task has the manager's choices for these.
         generic_resources: _, network_mode: _, networks: _, network_owner: _, egress: _, log_driver: _,
+        allow_metadata: _,
         // Only managers use these.
         restart: _, placement: _, force_update: _,
     } = spec;

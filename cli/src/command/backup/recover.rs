@@ -164,6 +164,7 @@ impl Recover {
                 recovery.target
             ));
         }
+        crate::command::token::warn_after_restore(client).await;
         resolve::fail_with(&failures)
     }
 

@@ -50,7 +50,7 @@ impl Ls {
             ("LAG", "Lag"),
             ("ENGINE VERSION", "EngineVersion"),
         ];
-        if spec.wireguard_underlay {
+        if spec.uses_wireguard() {
             let names = TunnelNames::new(&all);
             rows.iter_mut().zip(nodes).for_each(|(row, node)| row["Paths"] = names.paths(node).into());
             columns.push(("PATHS", "Paths"));

@@ -71,7 +71,7 @@ fn warn_of_unlogged(routes: &[RouteSummary]) {
 /// The managers name such nodes at the end of the output, which a follower never reaches.
 async fn warn_of_old_nodes(client: &Client) -> Result<()> {
     let nodes = resolve::nodes(client).await?;
-    for node in nodes.iter().filter(|node| node.can(Capability::Routes) && !node.stays_out_of_mesh()) {
+    for node in nodes.iter().filter(|node| node.can(Capability::Routes) && !node.stays_out_of_routes()) {
         if let Err(reason) = node.require(Capability::RouteTraffic) {
             warn(format!("the requests to node {} are missing: {reason}", node.name()));
         }

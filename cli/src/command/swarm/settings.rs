@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
+use proto::model;
 use proto::wire::{
     AcmeConfig, CaConfig, ClusterSpec, DispatcherConfig, EncryptionConfig, OrchestrationConfig, RaftConfig,
 };
@@ -49,7 +50,8 @@ pub struct Settings {
     /// Root certificate with which managers verify a private ACME directory; "" for the machine's roots
     #[arg(long, value_name = "FILE", value_parser = file_content)]
     acme_directory_ca: Option<String>,
-    /// Transport of overlay networks between nodes; wireguard encrypts it, and works behind NAT [default: plain]
+    /// Transport of overlay networks between nodes; wireguard encrypts it, and works behind NAT
+    /// [default: wireguard on a public address, else plain]
     #[arg(long, value_enum, ignore_case = true)]
     underlay: Option<Underlay>,
 }
@@ -93,9 +95,12 @@ impl Settings {
             spec.encryption_config = Some(EncryptionConfig { auto_lock_managers });
         }
         if let Some(underlay) = self.underlay {
-            spec.wireguard_underlay = underlay == Underlay::Wireguard;
+            spec.set_underlay(match underlay {
+                Underlay::Plain => model::Underlay::Plain,
+                Underlay::Wireguard => model::Underlay::Wireguard,
+            });
         }
-        let mut raft = spec.raft.unwrap_or_else(|| RaftConfig::from(proto::model::RaftConfig::default()));
+        let mut raft = spec.raft.unwrap_or_else(|| RaftConfig::from(model::RaftConfig::default()));
         raft.snapshot_interval = self.snapshot_interval.unwrap_or(raft.snapshot_interval);
         raft.keep_old_snapshots = self.max_snapshots.unwrap_or(raft.keep_old_snapshots);
         raft.log_entries_for_slow_followers =

@@ -1,10 +1,13 @@
 //! `swarm snapshot save`, `restore` and `inspect`: the whole state of a swarm in a file.
 
-use std::io::{ErrorKind, IsTerminal as _, Read as _, Write as _};
+mod folder;
+mod passphrase;
+
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use futures_util::{Stream, StreamExt as _, stream};
 use proto::backup::ListRequest;
@@ -16,11 +19,13 @@ use proto::recovery::Purpose;
 use proto::wire::node_spec;
 use serde_json::{Value, json};
 
+use self::folder::sync_folder_of;
+pub use self::passphrase::Passphrase;
 use super::Availability;
 use super::addresses::Addresses;
 use crate::client::chunks::{self, chunks};
 use crate::client::{Answer as _, Client, explain, resolve};
-use crate::input::text_file;
+use crate::command::token;
 use crate::output::format::TextFormat;
 use crate::output::warning::{note, warn};
 use crate::units;
@@ -47,59 +52,12 @@ impl Command {
 }
 
 #[derive(Debug, Args)]
-struct Passphrase {
-    /// File with the passphrase of the snapshot in its first line; - is standard input
-    #[arg(long, value_name = "FILE")]
-    passphrase_file: Option<PathBuf>,
-}
-
-impl Passphrase {
-    /// Returns the passphrase, which is empty if there is none, and the one that version 0.1 read from the same file if
-    /// that was another.
-    fn read(&self) -> Result<(String, Option<String>)> {
-        let Some(path) = &self.passphrase_file else { return Ok((String::new(), None)) };
-        read_passphrase(path)
-    }
-
-    /// Runs `attempt` with the passphrase, and if it fails, with the one that version 0.1 sealed snapshots with.
-    async fn unseal<T>(&self, attempt: impl AsyncFn(String) -> Result<T>) -> Result<T> {
-        let (passphrase, earlier) = self.read()?;
-        match (Box::pin(attempt(passphrase)).await, earlier) {
-            (Err(error), Some(earlier)) => Box::pin(attempt(earlier)).await.map_err(|_| error),
-            (result, _) => result,
-        }
-    }
-}
-
-pub fn read_passphrase(path: &Path) -> Result<(String, Option<String>)> {
-    let bytes = if path == Path::new("-") {
-        let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
-    } else {
-        std::fs::read(path)
-    };
-    let bytes = bytes.with_context(|| format!("cannot read {}", path.display()))?;
-    passphrases(&bytes).map_err(|error| anyhow!("--passphrase-file {}: {error}", path.display()))
-}
-
-/// Version 0.1 took a byte order mark for a part of the passphrase.
-fn passphrases(file: &[u8]) -> Result<(String, Option<String>), String> {
-    let passphrase = first_line(&text_file::decode(file)?);
-    if passphrase.is_empty() {
-        return Err("its first line is empty".into());
-    }
-    let earlier = str::from_utf8(file).ok().map(first_line).filter(|earlier| *earlier != passphrase);
-    Ok((passphrase, earlier))
-}
-
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().to_owned()
-}
-
-#[derive(Debug, Args)]
 pub struct Save {
     #[command(flatten)]
     passphrase: Passphrase,
+    /// Save without a passphrase, so that anyone who can read the file has all secrets of the swarm
+    #[arg(long, conflicts_with = "passphrase_file")]
+    no_encryption: bool,
     /// Replace the file if it exists
     #[arg(short, long)]
     force: bool,
@@ -109,18 +67,16 @@ pub struct Save {
 
 impl Save {
     async fn run(self, client: &Client) -> Result<()> {
-        let (passphrase, _) = self.passphrase.read()?;
-        let sealed = !passphrase.is_empty();
         if self.file.exists() && !self.force {
             bail!("{} exists: name another file, or replace it with --force", self.file.display());
         }
-        save(client, passphrase, &self.file).await?;
-        if !sealed && std::io::stderr().is_terminal() {
-            writeln!(
-                std::io::stderr(),
-                "The snapshot is not encrypted: anyone who can read the file has the swarm's root CA and all its \
-                 secrets. To encrypt it, use --passphrase-file."
-            )?;
+
+        if self.no_encryption {
+            save(client, String::new(), &self.file).await?;
+        } else {
+            let (passphrase, place) = self.passphrase.for_sealing(client).await?;
+            save(client, passphrase, &self.file).await?;
+            note(format_args!("The snapshot's passphrase is {place}. Keep a copy of it on another machine."));
         }
         try_println!("{}", self.file.display())?;
         Ok(())
@@ -157,17 +113,6 @@ pub async fn save(client: &Client, passphrase: String, file: &Path) -> Result<()
     written.await.inspect_err(|_| _ = std::fs::remove_file(&unfinished))
 }
 
-/// Writes the folder of `file` to the disk. Until then, a power cut can undo the renaming of the file.
-///
-/// Users may be allowed to write to a folder that they cannot open, and some network file systems cannot sync one.
-pub fn sync_folder_of(file: &Path) -> std::io::Result<()> {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-    match std::fs::File::open(folder.unwrap_or(Path::new("."))).and_then(|folder| folder.sync_all()) {
-        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput) => Ok(()),
-        synced => synced,
-    }
-}
-
 #[derive(Debug, Args)]
 pub struct Inspect {
     #[command(flatten)]
@@ -186,7 +131,7 @@ impl Inspect {
             let requests = request_stream(self.file.clone(), first, next).await?;
             client.node().inspect_snapshot(requests).await.answer()
         };
-        let snapshot = self.passphrase.unseal(inspect).await?;
+        let snapshot = self.passphrase.unseal(client, &self.file, inspect).await?;
         self.format.print(&lines(&snapshot), &object(&snapshot))
     }
 }
@@ -220,12 +165,13 @@ impl Restore {
             let requests = request_stream(self.file.clone(), first, next).await?;
             client.node().restore_snapshot(requests).await.answer()
         };
-        let node_id = self.passphrase.unseal(restore).await?.node_id;
+        let node_id = self.passphrase.unseal(client, &self.file, restore).await?.node_id;
         try_println!("Swarm restored: current node ({node_id}) is now its only manager.")?;
         note(
             "Tasks follow volumes that have moved since the snapshot. If two nodes have one, \"swarmctl status\" asks you.",
         );
         warn_of_paused_backups(client).await;
+        token::warn_after_restore(client).await;
 
         match resolve::nodes(client).await {
             Ok(nodes) => split_warning(&nodes).into_iter().for_each(warn),
@@ -323,34 +269,5 @@ mod tests {
         let nodes = [restored, worker("w"), former];
         assert_eq!(split_warning(&nodes[..2]), None);
         assert!(split_warning(&nodes).unwrap().contains("second swarm: h2."));
-    }
-
-    #[test]
-    fn a_byte_order_mark_is_no_part_of_the_passphrase() {
-        let secret = || "correct horse".to_owned();
-        assert_eq!(passphrases(b"correct horse\r\nsecond line"), Ok((secret(), None)));
-        let earlier = Some("\u{feff}correct horse".to_owned());
-        assert_eq!(passphrases(b"\xef\xbb\xbfcorrect horse\n"), Ok((secret(), earlier)));
-        assert!(passphrases(b"\xef\xbb\xbf\n").unwrap_err().contains("first line is empty"));
-    }
-
-    /// Opens a snapshot that was sealed with `right`, with the passphrase in a file.
-    async fn open(file: &Path, right: &str) -> Result<()> {
-        let passphrase = Passphrase { passphrase_file: Some(file.to_owned()) };
-        let attempt = async |tried: String| -> Result<()> {
-            anyhow::ensure!(tried == right, "{tried} is wrong");
-            Ok(())
-        };
-        passphrase.unseal(attempt).await
-    }
-
-    #[tokio::test]
-    async fn snapshots_that_version_0_1_has_sealed_are_still_opened() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("key");
-        std::fs::write(&file, "\u{feff}secret").unwrap();
-        open(&file, "secret").await.unwrap();
-        open(&file, "\u{feff}secret").await.unwrap();
-        assert_eq!(open(&file, "other").await.unwrap_err().to_string(), "secret is wrong");
     }
 }

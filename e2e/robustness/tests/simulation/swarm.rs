@@ -271,8 +271,9 @@ fn first_node(id: NodeId) -> FirstNode {
 
 /// A new swarm that the workers have just joined.
 fn first_objects(machines: &BTreeMap<Node, Machine>) -> Vec<Object> {
+    // The simulated nodes have addresses that count as public.
+    let mut spec = ClusterSpec { underlay: Some(proto::model::Underlay::Plain), ..ClusterSpec::default() };
     // Heartbeats would take most of the CPU time. Three periods must fit into the operator's wait after a fault.
-    let mut spec = ClusterSpec::default();
     spec.dispatcher.heartbeat_period = Duration::from_secs(12);
 
     let init = Init {

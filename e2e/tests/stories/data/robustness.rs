@@ -91,7 +91,9 @@ impl Swarm for RealSwarm {
                 manager.start();
             }
             Event::Pause(_) => unreachable!("no history waits for a day here"),
-            Event::SaveState => drop(manager.sh("rm -f state; swarmctl swarm snapshot save state").ok()),
+            Event::SaveState => {
+                drop(manager.sh("rm -f state; swarmctl swarm snapshot save --no-encryption state").ok());
+            }
             Event::RestoreState => {
                 let flags = format!("--advertise-addr {} --availability drain", manager.addr());
                 manager

@@ -26,7 +26,7 @@ fn tasks_follow_their_host_from_ipv4_to_both_families_and_to_ipv6_alone() {
     host.sh("ip address add 2001:db8:77::11/64 dev eth0 nodad").ok();
     launch_observed(host);
     host.wait_ready();
-    host.sh("swarmctl swarm init --advertise-addr 2001:db8:77::11").ok();
+    host.sh("swarmctl swarm init --underlay plain --advertise-addr 2001:db8:77::11").ok();
     host.create_network("net", "10.0.9.0/24");
     let web = create(&lab, "web", "h1", "--network net -p 8080:80");
     assert!(connect(web, OUTSIDE).is_err());

@@ -276,7 +276,9 @@ fn a_snapshot_of_a_locked_swarm_is_restored_locked() {
     h1.kill();
 
     h2.start();
-    h2.sh(&format!("swarmctl swarm snapshot restore --advertise-addr 192.168.77.12 {file}")).ok();
+    let restore = format!("swarmctl swarm snapshot restore --advertise-addr 192.168.77.12 {file}");
+    h2.sh(&restore).fails("--passphrase-file");
+    h2.sh(&format!("echo {key} | {restore} --passphrase-file -")).ok();
     assert_eq!(unlock_key(h2), key);
     wait_sealed(h2, true);
     restart_locked(h2);

@@ -133,7 +133,7 @@ fn a_snapshot_saved_during_a_root_rotation_can_be_restored_after_it() {
     h1.sh("swarmctl swarm ca --rotate --detach").ok();
     let next = root(h1);
     let file = lab.folder().join("snapshot").display().to_string();
-    h1.sh(&format!("swarmctl swarm snapshot save {file}")).ok();
+    h1.sh(&format!("swarmctl swarm snapshot save --no-encryption {file}")).ok();
     h2.start();
     wait_root(&[h1, h2], &next);
 

@@ -186,7 +186,7 @@ fn a_token_works_beside_an_admins_service_and_the_audit_log_has_the_day() {
     });
 
     h1.sh("swarmctl swarm join-token manager
-           swarmctl swarm snapshot save state.snapshot
+           swarmctl swarm snapshot save --no-encryption state.snapshot
            docker service update -d --label-add a=b blog_x
            task=$(docker ps -q --filter name=shop_agent)
            docker exec $task env PGPASSWORD=hunter2 true

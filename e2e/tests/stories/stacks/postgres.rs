@@ -145,7 +145,7 @@ fn wait_manager_status(manager: &Host, node: &Host, status: &str) {
 /// Destroys the swarm's only manager, which also has the data, and restores a snapshot on its machine.
 fn restore(server: &Host) {
     let script = format!(
-        "swarmctl swarm snapshot save /srv/swarm.snapshot
+        "swarmctl swarm snapshot save --no-encryption /srv/swarm.snapshot
          swarmctl swarm leave --force
          swarmctl swarm snapshot restore --advertise-addr {} /srv/swarm.snapshot",
         server.addr()

@@ -70,7 +70,11 @@ fn the_snapshot_of_every_release_is_restored_whole() {
         launch_in_the_past(&lab, manager);
         manager.wait_ready();
         site.call(manager, "use.sh", "restore").ok();
-        assert_still_shown(&site, |shown| shown.scope == Scope::Swarm);
+        // A restore ends the dashboard's logins, and replaces the join tokens.
+        assert_still_shown(&site, |shown| {
+            shown.output.retain(|row| row["Kind"] != "login");
+            shown.scope == Scope::Swarm && !shown.command.contains("join-token")
+        });
         site.call(manager, "use.sh", "use_swarm").ok();
     }
 }
@@ -95,9 +99,11 @@ fn launch_in_the_past(lab: &Lab, host: &Host) {
 }
 
 /// A node may need a moment to report what it has, so each command is repeated until it agrees.
-fn assert_still_shown(site: &Site<'_>, is_chosen: impl Fn(&Shown) -> bool) {
+fn assert_still_shown(site: &Site<'_>, is_chosen: impl Fn(&mut Shown) -> bool) {
     let mut pending = Shown::load(site.release);
-    pending.retain(is_chosen);
+    pending.retain_mut(is_chosen);
+    // Up to 0.5, `stack show` printed this default too. In a file, it now opens the network to every node.
+    pending.iter_mut().for_each(|shown| shown.output.retain(|line| line != "    attachable: true"));
     assert!(!pending.is_empty());
 
     wait(&format!("all that {} has shown", site.release.name()), TIMEOUT, || {

@@ -17,9 +17,13 @@ fn start_web_on(lab: &Lab, worker: &Host) -> Web {
 
 fn save(host: &Host, file: &str, more: &str) -> std::path::PathBuf {
     let path = host.folder().join(file);
-    let shown = path.display().to_string();
-    host.sh(&format!("swarmctl swarm snapshot save {more} {shown}")).ok();
+    host.sh(&format!("{} save {more} {}", snapshot_command(host), path.display())).ok();
     path
+}
+
+/// The command stores its default passphrase in the host's own folder.
+fn snapshot_command(host: &Host) -> String {
+    format!("XDG_CONFIG_HOME={} swarmctl swarm snapshot", host.folder().join("config").display())
 }
 
 /// Asserts that the lost manager h2 returns as a worker, and can be promoted again.
@@ -89,7 +93,7 @@ fn a_swarm_is_restored_from_a_snapshot() {
     let secret = secret.display().to_string();
 
     let file = save(h1, "sealed", &format!("--passphrase-file {secret}"));
-    let open = save(h1, "open", "");
+    let open = save(h1, "open", "--no-encryption");
     let shown = file.display().to_string();
     let again = h1.sh(&format!("swarmctl swarm snapshot save {shown}")).refused();
     assert!(again.contains("exists") && again.contains("--force"), "{again}");
@@ -102,7 +106,7 @@ fn a_swarm_is_restored_from_a_snapshot() {
 
     // Files that cannot be read are refused without any change.
     let inspect =
-        |file: &str, more: &str| h1.sh(&format!("swarmctl swarm snapshot inspect {more} {file}")).refused();
+        |file: &str, more: &str| h1.sh(&format!("{} inspect {more} {file}", snapshot_command(h1))).refused();
     let wrong = h1.folder().join("wrong");
     std::fs::write(&wrong, "wrong horse\n").unwrap();
     let wrong = wrong.display().to_string();
@@ -114,6 +118,14 @@ fn a_swarm_is_restored_from_a_snapshot() {
     let cut = cut.display().to_string();
     assert!(inspect(&cut, &format!("--passphrase-file {secret}")).contains("damaged"));
     assert!(inspect(&secret, "").contains("not a snapshot of a swarm"));
+
+    // Without an option, a snapshot is sealed with a passphrase that this machine keeps.
+    h1.sh("swarmctl token create --role viewer monitor").ok();
+    let join_token = h1.token("worker");
+    let by_default = save(h1, "default", "").display().to_string();
+    h1.sh(&format!("{} inspect {by_default}", snapshot_command(h1))).prints("Sealed: with a passphrase");
+    assert!(inspect(&shown, "").contains("backup-passphrase"));
+
     let restore = format!("swarmctl swarm snapshot restore --passphrase-file {secret}");
     let member = h1.sh(&format!("{restore} {shown}")).refused();
     assert!(member.contains("already part of a swarm"), "{member}");
@@ -121,7 +133,9 @@ fn a_swarm_is_restored_from_a_snapshot() {
     // The manager's machine is lost with its disk, and another one has its address.
     h1.sh("swarmctl swarm leave --force").ok();
     assert!(h1.sh(&format!("{restore} {cut}")).refused().contains("damaged"));
-    h1.sh(&format!("{restore} --advertise-addr {} {shown}", h1.addr())).ok();
+    h1.sh(&format!("{} restore --advertise-addr {} {by_default} 2>&1", snapshot_command(h1), h1.addr()))
+        .prints("swarmctl token resume");
+    assert_ne!(h1.token("worker"), join_token);
     h1.wait_status("h2", "Ready", TIMEOUT);
     assert_eq!(h1.nodes().len(), 2, "the machine is listed once");
     Web::scale(&lab, 2);

@@ -205,6 +205,7 @@ fn task(json: &Object<'_>) -> Result<wire::TaskSpec, Error> {
     Ok(wire::TaskSpec {
         network_owner: String::new(),
         egress: None,
+        allow_metadata: false,
         runtime: Some(Runtime::Container(Box::new(container))),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),

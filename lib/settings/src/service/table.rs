@@ -209,6 +209,18 @@ pub const DECLARATIONS: &[Declaration] = &[
         ..BLANK
     },
     Declaration {
+        setting: Setting::single("allow-metadata", |it, text| {
+            set(&mut it.task.allow_metadata, SWITCH.parse(text)?)
+        }),
+        print: Print::Service(|spec| SWITCH.print(spec.task.allow_metadata)),
+        fields: &["task.allow_metadata"],
+        words: || SWITCH.names(),
+        about: "Lets the tasks reach the cloud's metadata service. Only an admin may set it.",
+        example: "true",
+        guide: Some("privileges.md#reach-the-clouds-metadata-service"),
+        ..BLANK
+    },
+    Declaration {
         setting: Setting::list("pinned-secrets", |it, text| add(&mut it.task.pinned_secrets, names(text))),
         print: Print::Container(|container| pinned(container, DataKind::Secret)),
         about: "The secrets that keep their version when there is a new one.",

@@ -129,6 +129,7 @@ const TASK: Field = all_fields!(wire::TaskSpec {
     runtime as "container": CONTAINER.docker("TaskTemplate.ContainerSpec"),
     network_owner: UNNAMED.compose("networks network_mode"),
     egress: OWN,
+    allow_metadata: OWN,
     resources: all_fields!(wire::ResourceRequirements {
         limits: parts(&[("memory_bytes", flag("limit-memory")), ("nano_cpus", flag("limit-cpu"))]),
         reservations: all_fields!(wire::Resources {

@@ -9,9 +9,9 @@ use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use identity::AccessToken;
-use proto::model::{Token, TokenId};
+use proto::model::{Token, TokenId, TokenKind};
 use proto::{AUTHORIZATION, BEARER};
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -19,6 +19,9 @@ use super::call_limits::Permit;
 
 /// An election takes less.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A token causes at most one write in this time.
+const USE_PRECISION: Duration = Duration::from_secs(3600);
 
 #[derive(Clone)]
 pub struct Tokens {
@@ -46,7 +49,38 @@ pub(super) fn invalid() -> Status {
     )
 }
 
+pub(super) fn suspended(token: &Token) -> Status {
+    Status::unauthenticated(format!(
+        "the access token is suspended, since the swarm was restored: an admin can run \
+         \"swarmctl token resume {}\" on a manager",
+        token.name
+    ))
+}
+
 impl Tokens {
+    /// A failure must not fail the call that has used the token.
+    pub(super) async fn record_use(&self, token: &Token) {
+        let now = self.store.wall_clock().now();
+        let is_due = |token: &Token| {
+            token.kind != TokenKind::Login
+                && token.last_used_at.is_none_or(|last| last + USE_PRECISION <= now)
+        };
+        if !is_due(token) {
+            return;
+        }
+
+        let recorded = self.store.update(&Actor::System, |tx| {
+            if let Some(stored) = tx.tokens().get(&token.id).filter(|stored| is_due(stored)).cloned() {
+                tx.update(Token { last_used_at: Some(now), ..Token::clone(&stored) });
+            }
+            Ok::<_, Infallible>(())
+        });
+        // Boxed, or each call would reserve room for this rare update.
+        if let Ok(Err(error)) = Box::pin(tokio::time::timeout(LEADER_TIMEOUT, recorded)).await {
+            tracing::debug!(%error, "cannot record the use of a token");
+        }
+    }
+
     /// Waits until this manager knows every token and revocation so far.
     pub(super) async fn catch_up(&self) -> Result<(), Status> {
         match tokio::time::timeout(LEADER_TIMEOUT, self.store.linearize()).await {

@@ -157,7 +157,7 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
     #[rustfmt::skip]
     let ClusterSpec {
         annotations, orchestration, raft, dispatcher, ca, default_log_driver, auto_lock_managers, task_policy,
-        acme, proxy, wireguard_underlay,
+        acme, proxy, underlay,
     } = &new.spec;
 
     list([
@@ -176,7 +176,7 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
         (old.spec.acme.dns_providers != acme.dns_providers, "ACME DNS providers"),
         (old.spec.proxy.proxy_protocol_from != proxy.proxy_protocol_from, "PROXY protocol"),
         (old.spec.proxy.default_certificate != proxy.default_certificate, "default certificate"),
-        (old.spec.wireguard_underlay != *wireguard_underlay, "underlay"),
+        (old.spec.underlay != *underlay, "underlay"),
         (old.spec.ca != *ca || old.root_ca.rotation != new.root_ca.rotation, "certificates"),
         (old.root_ca.join_tokens != new.root_ca.join_tokens, "join tokens"),
         (old.unlock_key != new.unlock_key, "unlock key"),

@@ -143,6 +143,11 @@ impl Clients {
         let Some(token) = find_token() else {
             return Err(self.audit.record_error(&attempt, bearer::invalid()));
         };
+        if token.is_suspended {
+            return Err(self.audit.record_error(&attempt, bearer::suspended(&token)));
+        }
+        self.tokens.record_use(&token).await;
+
         if let Some(connection) = &connection {
             connection.keep_open();
         }

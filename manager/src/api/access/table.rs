@@ -1,6 +1,6 @@
 //! The table of all calls, with the nodes and the roles of tokens that may make them.
 
-use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
+use proto::account::{CreateTokenRequest, ResumeTokenRequest, RevokeTokenRequest, SetDashboardRequest};
 use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::oidc::{GrantGroupRequest, RevokeGroupRequest};
@@ -169,6 +169,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("CreateToken").on::<CreateTokenRequest>().audited("token create"),
         admin("ListTokens").named("token ls"),
         admin("RevokeToken").on::<RevokeTokenRequest>().audited("token revoke"),
+        admin("ResumeToken").on::<ResumeTokenRequest>().audited("token resume"),
         viewer("WhoAmI").shared().named("authenticate"),
         viewer("GetDashboard").shared(),
         admin("SetDashboard").on::<SetDashboardRequest>().audited("dashboard update"),

@@ -45,7 +45,7 @@ visibility! {
     }
     TaskSpec {
         visible: resources, restart, placement, networks, force_update, attachment, generic,
-            resource_references, network_owner, egress;
+            resource_references, network_owner, egress, allow_metadata;
         hidden: runtime by Hide::hide, log_driver by Hide::hide;
     }
     ContainerSpec {
@@ -102,7 +102,7 @@ visibility! {
     }
     ClusterSpec {
         visible: annotations, orchestration, raft, dispatcher, encryption_config, task_policy,
-            proxy, wireguard_underlay;
+            proxy, wireguard_underlay, plain_underlay;
         hidden: ca_config by Hide::hide, task_defaults by Hide::hide, acme by Hide::hide;
     }
     CaConfig {

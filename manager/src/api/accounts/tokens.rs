@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
 use identity::{AccessToken, RootDigest};
-use proto::account::{self, CreateTokenRequest, IssuedToken, RevokeTokenResponse};
+use proto::account::{self, CreateTokenRequest, IssuedToken, ResumeTokenResponse, RevokeTokenResponse};
 use proto::capabilities::Capability;
 use proto::convert::{self, Within as _};
 use proto::model::{AccessRole, Grant, Person, Token, TokenId, TokenKind};
@@ -88,6 +88,21 @@ pub(super) async fn revoke(
         Ok(RevokeTokenResponse {})
     });
     revoked.await.map_err(status)
+}
+
+pub(super) async fn resume(
+    store: &Store,
+    actor: &Actor,
+    id: &TokenId,
+) -> Result<ResumeTokenResponse, Status> {
+    let resumed = store.update(actor, |tx| {
+        let token = tx.tokens().get(id).cloned().ok_or_else(|| Error::not_found("token", id))?;
+        if token.is_suspended {
+            tx.update(Token { is_suspended: false, ..Token::clone(&token) });
+        }
+        Ok(ResumeTokenResponse {})
+    });
+    resumed.await.map_err(status)
 }
 
 pub fn remove_where(tx: &mut Transaction, is_removed: impl Fn(&Token) -> bool) {
@@ -216,6 +231,8 @@ impl Draft<'_> {
             expires_at,
             parent,
             person: self.person.clone(),
+            is_suspended: false,
+            last_used_at: None,
         })
     }
 }

@@ -121,6 +121,7 @@ fn with_setting(label: &str) -> (Vec<Service>, u8) {
         "allow-egress" | "egress-mode" => {
             (vec![with_task(|it| it.egress.rules = vec!["any".parse().unwrap()])], 3)
         }
+        "allow-metadata" => (vec![with_task(|task| task.allow_metadata = true)], 6),
         "at-most-one" => (vec![with(|spec| spec.at_most_one = true)], 4),
         "prefer-local" => (vec![with(|spec| spec.prefer_local = true)], 5),
         "timeout" => (vec![with(|spec| spec.timeout = Some(std::time::Duration::from_secs(60)))], 5),

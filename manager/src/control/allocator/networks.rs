@@ -6,13 +6,14 @@
 //! compared with routes.
 
 use std::collections::{BTreeMap, HashSet};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 use proto::capabilities::Capability;
 use proto::model::{
-    Cluster, ClusterId, DriverState, FLOATING_ADDRESSES, Family, Hosts, IPV6_SUBNET_SIZE, IpamConfig,
-    MAX_IPV4_MASK, MAX_VNI, Network, NetworkState, Node, Subnet, VXLAN_ID_LIST, number,
+    Cluster, ClusterId, DEFAULT_ADDRESS_POOL, DriverState, FLOATING_ADDRESSES, Family, Hosts,
+    IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkState, Node, Subnet, VXLAN_ID_LIST,
+    number,
 };
 use raft_store::Tables;
 
@@ -24,6 +25,9 @@ const UNIQUE_LOCAL_MASK: u8 = 48;
 
 /// The block around a route has the pool's prefix length plus these bits: /16 in the default pool.
 const SURROUNDINGS_BITS: u8 = 8;
+
+/// A part of the reserved range 240.0.0.0/4 (RFC 1112), which Linux can use but no router forwards.
+const UNROUTED_POOL: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(248, 0, 0, 0)), 8);
 
 /// Allocates networks during a plan: what it has allocated counts as in use.
 pub(super) struct NetworkAllocator<'a> {
@@ -119,12 +123,17 @@ impl<'a> NetworkAllocator<'a> {
         Err(format!("no free subnet of size /{mask} in {}{note}", shown.join(", ")))
     }
 
-    /// Takes a sixteenth of a pool, /16 at most, since the tasks of all services with ports share it. It is the highest free
-    /// one: each node gets a route to it, and the networks around a node mostly have the low addresses of a private range.
+    /// Takes a sixteenth of a pool, /16 at most, since the tasks of all services with ports share it. Each node gets a route
+    /// to it. So unless an admin has set pools aside, it comes from a range that no node can have reached before.
     fn subnet_for_ingress(&self) -> Option<IpNet> {
         let cluster = self.view.cluster()?;
         let overlaps = |a: &IpNet, b: &IpNet| a.contains(b) || b.contains(a);
-        pools(cluster, Family::V4).iter().rev().find_map(|pool| {
+        let mut pools = pools(cluster, Family::V4);
+        if pools == [DEFAULT_ADDRESS_POOL] {
+            pools = vec![UNROUTED_POOL];
+        }
+
+        pools.iter().rev().find_map(|pool| {
             let mask = (pool.prefix_len() + 4).max(16).min(cluster.subnet_size).max(pool.prefix_len());
             let mut used = self.taken_subnets.clone();
             used.extend(self.routes_in(pool));

@@ -173,6 +173,7 @@ pub async fn register(
         }
         underlay::conflicts::check(tx, known, &node)?;
         if is_new {
+            underlay::cleartext::check_newcomer(tx, &node)?;
             restored::demand_inventory_of_newcomer(tx, &mut node);
         }
 

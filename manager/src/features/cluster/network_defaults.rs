@@ -1,7 +1,7 @@
 //! Address pools, subnet size and VXLAN port of a swarm: the defaults for networks that do not choose their own.
 
-use ipnet::{IpNet, Ipv4Net};
-use proto::model::{DEFAULT_VXLAN_PORT, IPV6_SUBNET_SIZE};
+use ipnet::IpNet;
+use proto::model::{DEFAULT_ADDRESS_POOL, DEFAULT_VXLAN_PORT, IPV6_SUBNET_SIZE};
 
 use crate::error::Error;
 use crate::rules::validate;
@@ -21,7 +21,7 @@ pub struct NetworkDefaults {
 impl Default for NetworkDefaults {
     fn default() -> Self {
         Self {
-            pools: vec![Ipv4Net::new_assert(std::net::Ipv4Addr::new(10, 0, 0, 0), 8).into()],
+            pools: vec![DEFAULT_ADDRESS_POOL],
             subnet_size: DEFAULT_SUBNET_SIZE,
             vxlan_port: DEFAULT_VXLAN_PORT,
         }

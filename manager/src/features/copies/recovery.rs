@@ -12,6 +12,7 @@
 //! ```
 
 pub(crate) mod begin;
+mod credentials;
 pub mod force_new_cluster;
 mod hindsight;
 pub(crate) mod inventory_rounds;

@@ -211,7 +211,7 @@ impl directory_server::Directory for Directory {
         let node = caller::node_id(&request)?;
         let FindAttachableRequest { session_id, network } = request.into_inner();
         self.sessions.find(&node, &session_id)?;
-        let network = containers::find_attachable(&self.store, &network).await?;
+        let network = containers::find_attachable(&self.store, &node, &network).await?;
         Ok(Response::new(FindAttachableResponse { network: Some((&*network).into()) }))
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod affected;
+pub(crate) mod cleartext;
 pub(crate) mod conflicts;
 pub(crate) mod peers;
 #[cfg(test)]

@@ -14,7 +14,9 @@ mod target;
 mod verdict;
 
 use proto::capabilities::Capability;
-use proto::model::{DataSpec, DataStepKind, Effect, Failure, Revision, RolloutState, Service, StackSpec};
+use proto::model::{
+    DataSpec, DataStepKind, Effect, Failure, NetworkSpec, Revision, RolloutState, Service, StackSpec,
+};
 use proto::stack::Change;
 use raft_store::{Tables, Transaction};
 
@@ -28,7 +30,7 @@ use super::kind::TargetRevision;
 use super::members::Members;
 use super::trial::change;
 use super::volumes::Premises;
-use super::{history, reservations, resources};
+use super::{history, reservations};
 use crate::error::{Error, enumerate};
 use crate::rules::volumes::listing;
 use crate::rules::{capabilities, validate};
@@ -241,7 +243,7 @@ fn start(tx: &mut Transaction, draft: Draft) -> Result<Outcome, Error> {
 /// A rollback skips this check, since nobody can correct the labels that an earlier release has stored.
 fn check_labels(tables: &Tables, spec: &StackSpec) -> Result<(), Error> {
     for mut network in spec.networks.iter().cloned() {
-        network.annotations.labels.remove(resources::CLOSED_LABEL);
+        network.annotations.labels.remove(NetworkSpec::EXPLICIT_LABEL);
         let name = &network.annotations.name;
         let current = tables.networks().by_name(name).map(|it| &it.spec);
         validate::network_labels(&network, current).map_err(|error| error.about("network", name))?;

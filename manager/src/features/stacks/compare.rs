@@ -43,7 +43,7 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
         swappiness: "swap", restart: "restart", placement: "placement", network_mode: "network_mode",
         network_owner: "network_mode", networks: "networks", log_driver: "logging",
-        egress: "allow-egress"; container, force_update
+        egress: "allow-egress", allow_metadata: "allow-metadata"; container, force_update
     });
     let of_container = differing!(old_container, new_container, ContainerSpec {
         image: "image", labels: "labels", command: "entrypoint", args: "command", dir: "working_dir", user: "user",

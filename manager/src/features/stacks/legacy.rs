@@ -6,7 +6,6 @@ use proto::capabilities::Capability;
 use proto::model::{Mount, NetworkSpec, Relabel, StackSpec};
 use raft_store::Tables;
 
-use super::resources::CLOSED_LABEL;
 use crate::rules::capabilities;
 
 /// Removes the mount options `z` and `Z` where they have no effect. Releases up to 0.3 dropped them, and many files have
@@ -36,7 +35,10 @@ pub(super) fn drop_needless_relabelling(view: &Tables, spec: &mut StackSpec) {
 /// Release 0.3 made networks attachable only on request. That difference must not make a revision, which would run the
 /// stack's migrations again.
 pub(super) fn as_attachable(network: &NetworkSpec) -> NetworkSpec {
-    let mut network = NetworkSpec { attachable: true, ..network.clone() };
-    network.annotations.labels.remove(CLOSED_LABEL);
-    network
+    let mut opened = NetworkSpec { attachable: true, ..network.clone() };
+    // Only the revision records that the network is open to every node.
+    if !network.is_explicitly_attachable() {
+        opened.annotations.labels.remove(NetworkSpec::EXPLICIT_LABEL);
+    }
+    opened
 }

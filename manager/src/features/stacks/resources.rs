@@ -9,14 +9,10 @@ use super::members::check_owner;
 use crate::error::Error;
 use crate::rules::edit;
 
-/// Marks a network in a stack's spec whose project says `attachable: false`. Release 0.3 also sent `false` for a project
-/// that says nothing. The network itself does not get this label.
-pub(super) const CLOSED_LABEL: &str = "swarmd.closed";
-
 /// As in Compose, a network of this name is used as it is if it is not the stack's own.
 pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result<Effect, Error> {
     let mut spec = spec.clone();
-    let is_closed = spec.annotations.labels.remove(CLOSED_LABEL).is_some();
+    let is_explicit = spec.annotations.labels.remove(NetworkSpec::EXPLICIT_LABEL).is_some();
 
     let Some(network) = tx.networks().by_name(&spec.annotations.name).cloned() else {
         edit::network::create(tx, NetworkId::from_random(rand::random()), spec)?;
@@ -31,7 +27,7 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
         spec.ipam.clone_from(&network.spec.ipam);
     }
     // Neither a client nor a revision of release 0.3 closes a network again.
-    let is_open_by_default = !spec.is_node_local() && !spec.is_encrypted() && !is_closed;
+    let is_open_by_default = spec.is_attachable_by_default() && !is_explicit;
     spec.attachable |= is_open_by_default && network.spec.attachable;
 
     let mut changed = network.spec.clone();
@@ -73,8 +69,7 @@ pub(super) fn opened_networks(tx: &Transaction, specs: &[NetworkSpec]) -> Vec<St
         .filter(|name| is_attachable(tx.base(), name) == Some(false) && is_attachable(tx, name) == Some(true))
         .map(|name| {
             format!(
-                "network {name} becomes attachable, so containers on any node can join it: \"attachable: false\" keeps \
-                 it closed"
+                "network {name} becomes attachable, so containers can join it: \"attachable: false\" keeps it closed"
             )
         })
         .collect()

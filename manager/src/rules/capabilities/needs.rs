@@ -129,7 +129,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
             has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
             Capability::Routes,
         ),
-        (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
+        (tables.cluster().is_some_and(|cluster| cluster.spec.uses_wireguard()), Capability::Underlay),
+        (tables.tokens().iter().any(|token| token.is_suspended), Capability::SuspendedTokens),
         (uses_certificate_control(tables), Capability::CertificateControl),
         (keeps_route_options(tables), Capability::RouteOptions),
         (recorded_specs(tables).any(has_cors_options), Capability::RouteCors),
@@ -247,7 +248,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
 fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
     #[rustfmt::skip]
     let TaskSpec {
-        container, swap_bytes, swappiness, network_mode, network_owner, egress,
+        container, swap_bytes, swappiness, network_mode, network_owner, egress, allow_metadata,
         // See the callers.
         generic_resources: _, networks: _, log_driver: _,
         // Every release knows these.
@@ -265,6 +266,7 @@ fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
         (container.hooks().next().is_some(), Capability::Hooks),
         (selinux.is_some_and(SeLinuxContext::chooses_label), Capability::SeLinux),
         (egress.is_set(), Capability::Policy),
+        (*allow_metadata, Capability::MetadataAccess),
         (!container.devices.is_empty(), Capability::Devices),
         (swap_bytes.is_some() || swappiness.is_some(), Capability::Swap),
         (*network_mode != NetworkMode::Attached, Capability::NetworkModes),

@@ -59,6 +59,7 @@ classes! {
     TaskSpec {
         container, networks => Nested, PowerOverNode(host_access::sandbox);
         network_mode => PowerOverNode(host_access::network_mode);
+        allow_metadata => PowerOverNode(host_access::metadata);
         // These functions also read `pid` and `ipc`.
         network_owner => PowerOfOthers(shared_namespaces), OtherStacks(foreign::namespace_owner);
         log_driver => OtherStacks(foreign::log_destination);

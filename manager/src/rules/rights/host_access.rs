@@ -63,6 +63,10 @@ pub(super) fn network_mode(_: &Tables, spec: &ServiceSpec) -> Option<String> {
     (spec.task.network_mode == NetworkMode::Host).then(|| "the host's network".into())
 }
 
+pub(super) fn metadata(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    spec.task.allow_metadata.then(|| "access to the cloud's metadata service".into())
+}
+
 pub(super) fn capabilities(_: &Tables, spec: &ServiceSpec) -> Option<String> {
     spec.task
         .container

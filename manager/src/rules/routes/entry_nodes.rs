@@ -10,7 +10,7 @@ pub(crate) fn runs_proxy(node: &Node) -> bool {
 }
 
 pub(crate) fn is_entry_node(node: &Node) -> bool {
-    node.status.state != NodeState::Down && node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh()
+    node.status.state != NodeState::Down && node.can(Capability::RoutingMesh) && !node.stays_out_of_routes()
 }
 
 /// Says why an entry node cannot run the proxy.

@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 
-use super::{IS_VXLAN, forged_frame_rules};
+use super::Gateway;
+use crate::driver::metadata;
+use crate::family::Family;
 use crate::kernel::nft::{self, OwnedTable};
 use crate::kernel::route::MAIN_TABLE;
 use crate::kernel::state::{GatewayRoute, Link};
@@ -33,17 +35,17 @@ pub fn add_to_bridge(bridge: &mut Link) {
     bridge.sysctls = &SYSCTLS;
 }
 
-pub fn chains(bridge: &str, has_ipv4_route: bool) -> String {
+pub fn chains(gateway: &Gateway<'_>, has_ipv4_route: bool) -> String {
+    let bridge = gateway.bridge;
     let from_task = format!(r#"iifname "{bridge}" meta nfproto ipv6"#);
-    let forged_frames = forged_frame_rules().map(|rule| format!("{from_task} {IS_VXLAN} {rule}"));
-    let forward = [
+    let mut forward = vec![
         format!(r#"{from_task} oifname "{bridge}" drop"#),
         format!("{from_task} ip6 saddr != {SUBNET} drop"),
         format!(r#"oifname "{bridge}" meta nfproto ipv6 ct state invalid,new,untracked drop"#),
     ];
+    forward.extend(metadata::rules(bridge, Family::V6, gateway.metadata));
     let masquerade = format!(r#"ip6 saddr {SUBNET} oifname != "{bridge}" masquerade"#);
     let mut chains = vec![
-        nft::base_chain("prerouting", "filter hook prerouting priority raw", &forged_frames),
         nft::base_chain("forward", "filter hook forward priority filter", &forward),
         nft::base_chain("postrouting", "nat hook postrouting priority srcnat", &[masquerade]),
     ];

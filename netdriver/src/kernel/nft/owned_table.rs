@@ -14,7 +14,7 @@ const MARK: &str = "MARK";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnedTable {
-    /// `ip`, `inet`, `bridge` or `netdev`.
+    /// `ip`, `ip6`, `inet`, `bridge` or `netdev`.
     pub family: &'static str,
     pub name: &'static str,
 }
@@ -68,6 +68,7 @@ impl OwnedTable {
     pub fn for_netlink(&self) -> TableName {
         let family = match self.family {
             "ip" => Family::V4.number(),
+            "ip6" => Family::V6.number(),
             "bridge" => BRIDGE,
             "netdev" => NETDEV,
             _ => INET,

@@ -14,13 +14,12 @@ struct Expression {
     example: &'static str,
 }
 
-const EXPRESSIONS: [Expression; 6] = [
+const EXPRESSIONS: [Expression; 5] = [
     Expression { keyword: "ct zone", module: "nft_ct with zones", example: "ct zone set 0" },
     Expression { keyword: "dup to", module: "nft_dup_ipv4", example: "dup to 127.0.0.1" },
     Expression { keyword: "fib daddr", module: "nft_fib_ipv4", example: "fib daddr type local" },
     Expression { keyword: "numgen", module: "nft_numgen", example: "numgen random mod 2 == 0" },
     Expression { keyword: "reject", module: "nft_reject_ipv4", example: "reject" },
-    Expression { keyword: "socket", module: "nft_socket", example: "socket transparent 1" },
 ];
 
 /// Runs the script in a scratch namespace. The error is a reason for the user.

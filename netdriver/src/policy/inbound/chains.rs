@@ -69,7 +69,7 @@ fn add_source_check(contents: &mut Contents) {
         .rule(format!(r#"iifname "{VXLAN}" meta pkttype other meta mark set {CHECKED} goto deliver"#))
         .rule(open_barrier())
         .rule(format!(r#"iifname "{VXLAN}" meta pkttype host goto deliver"#))
-        // Multicast and broadcast frames need a tag, because the NAT bridge cannot recognise forged ones.
+        // Multicast and broadcast frames need a tag, because a node of release 0.5 lets its tasks forge them.
         .rule(format!(r#"iifname "{VXLAN}" {SOURCE_PREFIX} {} goto deliver"#, Tag::PREFIX))
         // A local sandbox may use and advertise only its own addresses, and must not pose as a router.
         .rule(format!("{} goto deliver", tag_sender(Family::V4)))

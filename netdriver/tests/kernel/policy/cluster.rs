@@ -108,8 +108,12 @@ impl Cluster {
         let host_addresses = [1, 2].map(|number| Ipv4Addr::new(169, 254, 192, number));
         for (host, other) in [(0, 1), (1, 0)] {
             let address = IpAddr::V4(host_addresses[other]);
-            let peer =
-                Peer { mac: mac_for(address), addresses: vec![address], vtep: cluster.hosts[other].vtep };
+            let peer = Peer {
+                mac: mac_for(address),
+                addresses: vec![address],
+                vtep: cluster.hosts[other].vtep,
+                sources: Vec::new(),
+            };
             let mut mesh = Overlay { ingress: true, ..cluster.overlay(host, MESH_VNI) };
             mesh.peers.insert(PeerKey::new("host"), Arc::new(peer));
 

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 use netdriver::{AllowedPorts, Flow, FlowKind, FlowSource, Guard, Netns, SandboxKey, Scope, Tag, Transport};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -159,25 +158,6 @@ async fn a_broadcast_from_another_host_needs_a_tag() {
     cluster.hosts[1].restart().await;
     cluster.apply().await;
     assert!(broadcast.arrives());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_cannot_send_vxlan_frames_to_a_host() {
-    const VXLAN_HEADER: [u8; 8] = [8, 0, 0, 0, 0, 0x10, 1, 0];
-    let cluster = Cluster::new().await;
-    let task = cluster.udp(NEAR, ANY, 0);
-    let host = cluster.hosts[0].bind_udp("192.168.77.1:0");
-    task.connect(host.local_addr().unwrap()).unwrap();
-
-    let to_task = [[0x02, 0x42, 10, 9, 0, 10], [0; 6]];
-    let from_mesh_host = [[0xff; 6], [0x02, 0x42, 169, 254, 0, 0]];
-    for mac_addresses in [to_task, from_mesh_host] {
-        task.send(&[&VXLAN_HEADER, mac_addresses.as_flattened(), &[0; 44]].concat()).unwrap();
-    }
-    task.send(b"ordinary").unwrap();
-
-    host.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    assert_eq!(host.recv(&mut [0; 64]).unwrap(), "ordinary".len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

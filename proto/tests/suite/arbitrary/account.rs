@@ -17,8 +17,9 @@ prop_compose! {
         kind in select(&[TokenKind::Api, TokenKind::Login, TokenKind::Session]),
         grant in grant(),
         person in option::of(person()),
+        (is_suspended, last_used_at) in (proptest::bool::ANY, option::of(time())),
     ) -> Token {
-        Token { id, meta, name, kind, grant, expires_at, parent, person }
+        Token { id, meta, name, kind, grant, expires_at, parent, person, is_suspended, last_used_at }
     }
 }
 

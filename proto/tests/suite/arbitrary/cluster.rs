@@ -49,7 +49,7 @@ prop_compose! {
             task_policy: TaskPolicy { allow_privileged, allow_devices },
             acme: Default::default(),
             proxy: Default::default(),
-            wireguard_underlay: !auto_lock_managers,
+            underlay: allow_devices.then_some(if auto_lock_managers { proto::model::Underlay::Plain } else { proto::model::Underlay::Wireguard }),
         }
     }
 }

@@ -145,7 +145,7 @@ prop_compose! {
         generic_resources in btree_map(id(), amount(), 0..3),
         (swap_bytes, swappiness) in (option::of(-1..i64::MAX), option::of(0..=100u8)),
         log_driver in option::of(driver()),
-        force_update: u64,
+        (force_update, allow_metadata) in any::<(u64, bool)>(),
     ) -> Arc<TaskSpec> {
         Arc::new(TaskSpec {
             container,
@@ -160,6 +160,7 @@ prop_compose! {
             network_mode,
             network_owner,
             egress,
+            allow_metadata,
             swap_bytes,
             swappiness,
         })

@@ -59,6 +59,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     page.words("Routes", &spec.routes);
     page.words("Allow From", spec.inbound.words());
     page.words("Allow Egress", spec.task.egress.words());
+    page.optional("Allow Metadata", spec.task.allow_metadata.then_some("true"));
     page.optional("Network Of", spec.task.network_owner.as_ref());
     page.optional("Timeout", spec.timeout.map(proto::units::duration));
     page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
@@ -134,7 +135,7 @@ fn task(page: &mut Page, spec: &TaskSpec) {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, log_driver,
         // These have sections of their own.
         placement: _, network_mode: _, network_owner: _, networks: _,
-        force_update: _, egress: _,
+        force_update: _, egress: _, allow_metadata: _,
     } = spec;
     page.section("RestartPolicy", |page| {
         page.field(" Condition", word(restart.condition));

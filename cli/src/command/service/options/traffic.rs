@@ -1,6 +1,7 @@
 //! The options that say who reaches a service, and what it reaches.
 
 use anyhow::{Result, ensure};
+use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use proto::model::{Policy, PolicyRule, Route};
 use proto::wire;
@@ -36,6 +37,9 @@ pub struct Traffic {
     /// Drop what --allow-egress does not allow, or only count it [default: enforce]
     #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
     egress_mode: Option<Mode>,
+    /// Let the tasks reach the cloud's metadata service, which hands out their node's credentials
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    allow_metadata: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -50,7 +54,10 @@ impl Traffic {
             spec.set_routes(&self.route);
         }
         set_policy(&mut spec.inbound, &self.allow_from, self.policy_mode)?;
-        set_policy(&mut spec.task.get_or_insert_default().egress, &self.allow_egress, self.egress_mode)
+
+        let task = spec.task.get_or_insert_default();
+        task.allow_metadata = self.allow_metadata.unwrap_or(task.allow_metadata);
+        set_policy(&mut task.egress, &self.allow_egress, self.egress_mode)
     }
 }
 

@@ -62,7 +62,9 @@ fn a_restored_swarm_follows_the_only_copy_and_asks_about_two() {
     let manager = lab.host(1);
     deploy_shop(manager);
     exec(manager, "shop_db", "echo photo >/uploads/old; echo own >/conf/own");
-    manager.sh("swarmctl swarm snapshot save /srv/snapshot; swarmctl volume move shop_db h1").ok();
+    manager
+        .sh("swarmctl swarm snapshot save --no-encryption /srv/snapshot; swarmctl volume move shop_db h1")
+        .ok();
     manager.sh("swarmctl volume move $(swarmctl volume ls -q --stack shop | grep queue) h1").ok();
     exec(manager, "shop_db", "echo photo >/uploads/new");
     wait_until_unlisted(lab.host(2), "swarmctl volume ls -q", "shop_");

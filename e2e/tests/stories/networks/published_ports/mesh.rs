@@ -61,7 +61,7 @@ pub fn a_program_of_one_address_family_is_reached_in_the_other(lab: &Lab) {
     {
         let to = SocketAddr::new(to, 8031);
         for reflection in client.in_netns(|| [ask(&connect(to)), ask_udp(to, 1)]) {
-            assert_eq!(reflection.seen.ip().to_string(), "10.255.0.1", "through {to}");
+            assert_eq!(reflection.seen.ip().to_string(), "248.255.0.1", "through {to}");
         }
     }
 }
@@ -127,7 +127,13 @@ pub fn a_program_of_the_host_keeps_its_port(lab: &Lab) {
 
     drop(program);
     wait_page(client, at(h3, 8060), &task);
-    assert_reached(&listen(), client);
+
+    // A program of root gets the port back.
+    let program = listen();
+    wait("root's program to get the port", TIMEOUT, || {
+        let _ = client.in_netns(|| get_within(SILENCE, at(h3, 8060), "/"));
+        program.set_nonblocking(true).and_then(|()| program.accept())
+    });
 }
 
 pub fn tasks_do_not_reach_each_other_over_the_mesh(lab: &Lab) {

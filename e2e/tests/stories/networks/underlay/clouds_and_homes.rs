@@ -36,7 +36,7 @@ fn a_swarm_works_between_machines_behind_nat() {
     let second = lab.put_behind_nat(h2, LoopBack::Works);
     lab.put_behind_nat(h3, LoopBack::Dropped);
 
-    h1.sh(&format!("swarmctl swarm init --advertise-addr {first}")).ok();
+    h1.sh(&format!("swarmctl swarm init --advertise-addr {first} --underlay plain")).ok();
     h2.sh(&format!("swarmctl swarm join --token {} --advertise-addr {second} {first}", h1.token("manager")))
         .ok();
     // The managers see from which public address this one comes.
@@ -57,6 +57,29 @@ fn a_swarm_works_between_machines_behind_nat() {
     for host in lab.hosts() {
         assert_eq!(host.warning("address"), None, "on {}", host.name());
     }
+}
+
+#[test]
+fn a_public_address_needs_encryption_or_an_admins_choice() {
+    let lab = started("a public address", 2);
+    let (h1, h2) = (lab.host(1), lab.host(2));
+    lab.add_second_network();
+    h2.sh("ip address add 203.0.113.2/24 dev eth1").ok();
+    h1.sh("ip route add 203.0.113.0/24 dev eth1").ok();
+
+    h1.init("");
+    let join = format!(
+        "swarmctl swarm join --token {} --data-path-addr 203.0.113.2 {}",
+        h1.token("worker"),
+        h1.addr()
+    );
+    h2.sh(&join).fails("swarmctl swarm update --underlay wireguard");
+
+    h1.sh("swarmctl swarm update --underlay plain").ok();
+    h1.wait_nodes(2);
+    h1.sh("swarmctl swarm update --task-history-limit 3; docker swarm update --task-history-limit 4").ok();
+    web_on_each_host(&lab);
+    assert!(!h1.sh("swarmctl status").stdout.contains("public address"));
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     shop.set(&[queue]);
     shop.deploy("");
     shop.sh("swarmctl service create -d --name plain --replicas 0 --mount 'src=plain-{{.Task.Slot}},dst=/data' $IMG").ok();
-    shop.sh("swarmctl swarm snapshot save /srv/snapshot").ok();
+    shop.sh("swarmctl swarm snapshot save --no-encryption /srv/snapshot").ok();
     shop.sh("swarmctl service update --replicas 1 --constraint-add node.role==worker plain").ok();
     shop.sh("swarmctl task exec plain -- touch /data/file").ok();
     shop.set(&[queue, db]);

@@ -59,6 +59,7 @@ pub const ROWS: &[Row] = &[
     row("policy-mode", Idle, "audit", "allow-from"),
     row("allow-egress", Idle, "none", "allow-egress").protects(),
     row("egress-mode", Idle, "audit", "allow-egress"),
+    row("allow-metadata", Idle, "true", "allow-metadata"),
     row("pinned-secrets", Idle, "key", "secret key")
         .flags("--secret-rm key --secret-add source=key,follow=false"),
     row("pinned-configs", Idle, "site", "config site")

@@ -120,7 +120,7 @@ impl Way {
                  until swarmctl stack history shop | tail -1 | grep Deployed; do sleep 0.1; done"
             }
             Self::Restore => {
-                "swarmctl swarm snapshot save snapshot
+                "swarmctl swarm snapshot save --no-encryption snapshot
                  swarmctl swarm leave --force
                  swarmctl swarm snapshot restore --advertise-addr 192.168.77.11 snapshot"
             }

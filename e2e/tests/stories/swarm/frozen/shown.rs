@@ -26,7 +26,7 @@ pub struct Shown {
     pub scope: Scope,
     pub command: String,
     /// Its JSON values, or else its lines.
-    output: Vec<Value>,
+    pub output: Vec<Value>,
 }
 
 impl Shown {

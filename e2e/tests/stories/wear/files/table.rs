@@ -127,7 +127,7 @@ pub const SWARM: &[Case] = &[
         setup: "cd $DATA; mkdir -p raft.damaged snapshot tmp builds/old
                 echo rest | tee raft/snapshot-1.damaged raft.damaged/rest snapshot/rest tmp/rest builds/old/rest",
         files: "$DATA/raft/reserve $DATA/raft/*.damaged $DATA/*/rest $DATA/builds",
-        check: "swarmctl swarm snapshot save backup$(date +%s%N)",
+        check: "swarmctl swarm snapshot save --no-encryption backup$(date +%s%N)",
         ..REBUILT
     },
 ];
@@ -168,6 +168,7 @@ pub const ENGINE: &[Case] = &[
             "swarmd.lock",
             "swarmd.lock",
             "machine-id",
+            "published-ports",
             "forwarding.ip",
             "forwarding.ip6",
             "containerd/",

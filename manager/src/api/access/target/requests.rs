@@ -281,7 +281,7 @@ targets! { |request, tables|
     upgrade::StartRequest =>
         Target::of_swarm(request.index.parse::<release::Index>().map_or(String::new(), |it| it.version().to_string()));
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
-    account::RevokeTokenRequest =>
+    account::RevokeTokenRequest, account::ResumeTokenRequest =>
         Target::of_swarm(tables.tokens().get(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
     oidc::GrantGroupRequest, oidc::RevokeGroupRequest => Target::of_swarm(request.group);
     account::SetDashboardRequest =>

@@ -10,7 +10,7 @@ use proto::printable;
 use raft_store::Transaction;
 
 use crate::features::cluster::init::{FirstNode, first_node};
-use crate::features::copies::recovery::{leftovers, restored};
+use crate::features::copies::recovery::{credentials, leftovers, restored};
 use crate::rules::tasks::orphaned_task::orphan_all;
 use crate::rules::volumes;
 
@@ -67,6 +67,7 @@ fn install_manager(tx: &mut Transaction, node: Node, hostname: &str, action: &st
     restored::demand_inventories(tx);
     restored::cancel_operations(tx);
     leftovers::clear(tx);
+    credentials::distrust(tx);
     record(tx, hostname, action, "changes and entries since the snapshot are lost");
 }
 

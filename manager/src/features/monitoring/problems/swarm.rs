@@ -6,13 +6,14 @@ use proto::upgrade::State;
 
 use super::snapshot::Snapshot;
 use super::{certificates, time_gap};
-use crate::features::network::underlay::conflicts;
+use crate::features::network::underlay::{cleartext, conflicts};
 use crate::rules::condition::{critical, sentence, warning};
 
 pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition> {
     let mut problems = Vec::from_iter(certificates::of_root(cluster, snapshot.wall_time));
     problems.extend(time_gap::problem(snapshot));
     problems.extend(shared_tunnel_address(snapshot));
+    problems.extend(public_cleartext(snapshot));
     problems.extend(stopped_upgrade(snapshot));
 
     if !snapshot.has_leader {
@@ -29,6 +30,11 @@ pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition>
 fn shared_tunnel_address(snapshot: &Snapshot) -> Option<Condition> {
     let reason = conflicts::first(&snapshot.tables)?;
     Some(warning(ProblemCode::TunnelAddressShared, "address conflict", &reason, &sentence(conflicts::REMEDY)))
+}
+
+fn public_cleartext(snapshot: &Snapshot) -> Option<Condition> {
+    let reason = cleartext::exposure(&snapshot.tables)?;
+    Some(warning(ProblemCode::PublicCleartext, "not encrypted", &reason, &sentence(cleartext::REMEDY)))
 }
 
 fn stopped_upgrade(snapshot: &Snapshot) -> Option<Condition> {

@@ -26,7 +26,7 @@ pub(super) fn record(
     now: SystemTime,
 ) -> Option<Vec<(RouteKey, Rates)>> {
     let node = tables.node(&report.node_id.as_str().into())?;
-    let is_known = report.routes_seconds >= MIN_SECONDS && !node.stays_out_of_mesh();
+    let is_known = report.routes_seconds >= MIN_SECONDS && !node.stays_out_of_routes();
     if !is_known {
         return None;
     }

@@ -123,8 +123,11 @@ fn unused_vni(tables: &Tables) -> u32 {
 fn probe(tables: &Tables, vni: u32, own: &Participant<'_>, all: &[Participant<'_>]) -> ProbeOverlay {
     let mut probe = ProbeOverlay { vni, number: own.number, ..ProbeOverlay::default() };
     for other in all.iter().filter(|other| own.probes(other)) {
-        let vtep = other.node.vtep();
-        probe.peers.extend(vtep.map(|vtep| OverlayPeer { number: other.number, vtep: vtep.to_string() }));
+        probe.peers.extend(other.node.vtep().map(|vtep| OverlayPeer {
+            number: other.number,
+            vtep: vtep.to_string(),
+            sources: other.node.tunnel_sources(),
+        }));
         probe.wireguard_peers.extend(peers::peer(tables, own.node, other.node));
     }
     probe

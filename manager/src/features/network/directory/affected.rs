@@ -331,9 +331,9 @@ fn addresses(service: &Service) -> impl PartialEq + use<'_> {
     )
 }
 
-/// The properties of a node that the endpoints on it contain.
+/// The properties of a node that the endpoints on it contain, or that decide what the node is told.
 fn location(node: &Node) -> impl PartialEq + use<'_> {
-    (node.vtep(), node.status.state == NodeState::Down)
+    (node.vtep(), node.tunnel_sources(), node.stays_out_of_routes(), node.status.state == NodeState::Down)
 }
 
 fn inbound(service: &Service) -> impl PartialEq + use<'_> {

@@ -163,7 +163,7 @@ fn is_up(tables: &Tables, node: &NodeId) -> bool {
 fn entry_nodes(tables: &Tables, host: &HostName) -> Option<(u64, BTreeSet<(NodeId, NetworkId)>)> {
     let ingress = &tables.networks().ingress()?.id;
     let nodes = tables.nodes().iter().filter(|node| {
-        node.status.state == NodeState::Ready && node.can(Capability::Routes) && !node.stays_out_of_mesh()
+        node.status.state == NodeState::Ready && node.can(Capability::Routes) && !node.stays_out_of_routes()
     });
     Some((
         tables.host_certificates().get(host)?.meta.version,

@@ -24,10 +24,10 @@ const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ATTEMPTS: usize = 32;
 
 /// Finds a network by its id, its name or the beginning of its id.
-pub async fn find_attachable(store: &Store, wanted: &str) -> Result<Arc<Network>, Status> {
+pub async fn find_attachable(store: &Store, node: &NodeId, wanted: &str) -> Result<Arc<Network>, Status> {
     limits::length("network", wanted)?;
     catch_up(store).await?;
-    let allocated = until_found(store, |view| match find(view, wanted) {
+    let allocated = until_found(store, |view| match find(view, node, wanted) {
         Ok(network) if network.state.is_none() => None,
         found => Some(found),
     });
@@ -35,7 +35,7 @@ pub async fn find_attachable(store: &Store, wanted: &str) -> Result<Arc<Network>
     Ok(tokio::time::timeout(ALLOCATION_TIMEOUT, allocated).await.map_err(waits)??)
 }
 
-fn find(tables: &Tables, wanted: &str) -> Result<Arc<Network>, Error> {
+fn find(tables: &Tables, node: &NodeId, wanted: &str) -> Result<Arc<Network>, Error> {
     let by_prefix = || {
         let mut all = tables.networks().iter().filter(|network| network.id.as_str().starts_with(wanted));
         all.next().filter(|_| !wanted.is_empty() && all.next().is_none())
@@ -46,7 +46,7 @@ fn find(tables: &Tables, wanted: &str) -> Result<Arc<Network>, Error> {
         .or_else(|| tables.networks().by_name(wanted))
         .or_else(by_prefix);
     let network = network.ok_or_else(|| Error::not_found("network", wanted))?;
-    plan::check_attachable(network).map_err(Error::Precondition)?;
+    plan::check_attachable(tables, node, network).map_err(Error::Precondition)?;
     Ok(network.clone())
 }
 

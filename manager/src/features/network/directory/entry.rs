@@ -124,6 +124,7 @@ pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {
     Some(NodeEndpoint {
         node_id: node.id.to_string(),
         vtep: node.vtep()?.to_string(),
+        sources: node.tunnel_sources(),
         mac: mac(attachment)?.to_vec(),
         addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
     })
@@ -172,6 +173,7 @@ fn container_endpoint(node: &Node, container: &ContainerAttachment) -> Option<En
         task_id: container.id.to_string(),
         node_id: node.id.to_string(),
         vtep: node.vtep()?.to_string(),
+        sources: node.tunnel_sources(),
         mac: mac(attachment)?.to_vec(),
         addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
         task_name: container.name.clone(),
@@ -207,6 +209,7 @@ pub fn endpoint(tables: &Tables, network: &NetworkId, task: &Task) -> Option<End
         task_id: task.id.to_string(),
         node_id: node.id.to_string(),
         vtep: node.vtep()?.to_string(),
+        sources: node.tunnel_sources(),
         mac: mac.to_vec(),
         addresses: usable_addresses(task, attachment),
         service_id: task.service.to_string(),

@@ -11,9 +11,11 @@ use raft_store::{Change, Object, Tables};
 use crate::infra::reconcile::versions;
 
 pub fn is_entry(tables: &Tables, network: &NetworkId, node: &NodeId) -> bool {
-    tables
-        .node(node)
-        .is_some_and(|node| node.attachment(network).is_some() && node.has_reported(Capability::Routes))
+    tables.node(node).is_some_and(|node| {
+        node.attachment(network).is_some()
+            && node.has_reported(Capability::Routes)
+            && !node.stays_out_of_routes()
+    })
 }
 
 pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &NodeId) -> Option<Routing> {

@@ -16,7 +16,7 @@ use crate::error::Error;
 pub(super) const MAX_NODES: usize = 1000;
 
 pub fn is_on(tables: &Tables) -> bool {
-    tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay)
+    tables.cluster().is_some_and(|cluster| cluster.spec.uses_wireguard())
 }
 
 /// Refuses to switch the underlay on if that would cut a node off.

@@ -2,7 +2,7 @@ use std::net::Ipv4Addr;
 
 use proptest::prelude::*;
 use proto::capabilities::{self, Capabilities, Capability};
-use proto::model::{MTU_LABEL, ROUTES_LABEL};
+use proto::model::{INGRESS_LABEL, LOCAL_ADDR_LABEL, MTU_LABEL, ROUTES_LABEL, VTEP_LABEL};
 use raft_store::Actor;
 
 use super::*;
@@ -35,7 +35,7 @@ fn member(number: u8, nat: Option<u8>) -> Node {
 /// Each node has a task on the network that comes with it.
 async fn swarm(members: impl IntoIterator<Item = (Node, u8)>) -> Store {
     let (store, mut cluster) = (store().await, cluster());
-    cluster.spec.wireguard_underlay = true;
+    cluster.spec.underlay = Some(proto::model::Underlay::Wireguard);
     put(&store, [cluster]).await;
     put(&store, (1..=3).map(network)).await;
     put(&store, (1..=3).map(|number| service(number, &[number]))).await;
@@ -123,4 +123,35 @@ async fn a_node_without_wireguard_is_told_what_it_lacks() {
         label(&mut node, capabilities::LABEL, &has.to_string());
         assert!(admission::admit(&store.view(), &node).unwrap_err().to_string().contains(reason));
     }
+}
+
+#[test]
+fn a_worker_behind_nat_gets_no_routes_until_its_operator_says_that_clients_reach_it() {
+    assert!(!member(3, None).stays_out_of_routes());
+    assert!(!member(1, Some(7)).stays_out_of_routes(), "a manager has all keys anyway");
+
+    let mut at_home = member(3, Some(7));
+    assert!(at_home.stays_out_of_routes());
+    report(&mut at_home).local = None;
+    label(&mut at_home, LOCAL_ADDR_LABEL, "192.168.7.3");
+    assert!(at_home.stays_out_of_routes(), "even before its first report");
+
+    let mut in_a_cloud = at_home.clone();
+    label(&mut in_a_cloud, VTEP_LABEL, "198.51.100.7");
+    at_home.spec.annotations.labels.insert(INGRESS_LABEL.into(), "true".into());
+    assert!(!in_a_cloud.stays_out_of_routes() && !at_home.stays_out_of_routes());
+}
+
+#[test]
+fn plain_packets_may_come_from_either_side_of_a_nat() {
+    let mut plain = node(3);
+    label(&mut plain, LOCAL_ADDR_LABEL, "192.0.2.3");
+    assert_eq!(plain.tunnel_sources(), [""; 0]);
+
+    label(&mut plain, LOCAL_ADDR_LABEL, "10.0.0.3");
+    assert_eq!(plain.tunnel_sources(), ["10.0.0.3"]);
+    label(&mut plain, VTEP_LABEL, "10.0.0.3");
+    assert_eq!(plain.tunnel_sources(), ["192.0.2.3"]);
+
+    assert_eq!(member(3, Some(7)).tunnel_sources(), [""; 0], "WireGuard has its own addresses");
 }

@@ -56,7 +56,7 @@ pub fn unsupported(tables: &Tables) -> Option<String> {
 }
 
 fn has_log(node: &Node) -> bool {
-    node.can(Capability::Routes) && !node.stays_out_of_mesh()
+    node.can(Capability::Routes) && !node.stays_out_of_routes()
 }
 
 /// A node cannot pass its lines off as another node's, or as a task's.

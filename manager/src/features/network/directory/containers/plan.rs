@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::capabilities::Capability;
-use proto::model::{Attachment, ContainerAttachment, Network, NetworkId, Node, NodeId};
+use proto::model::{Attachment, ContainerAttachment, Network, NetworkId, Node, NodeId, Role};
 use proto::network::{ClaimOutcome, ContainerClaim};
 use raft_store::{Tables, Transaction};
 
@@ -84,7 +84,7 @@ impl Granting<'_> {
         let chosen = chosen_addresses(claim)?;
         let network =
             tables.networks().get(&claim.network_id.as_str().into()).ok_or("the network was removed")?;
-        check_attachable(network)?;
+        check_attachable(tables, &node.id, network)?;
         check_node(node, network)?;
         if network.spec.has_multicast() {
             node.require(Capability::Multicast)?;
@@ -108,14 +108,28 @@ impl Granting<'_> {
 }
 
 /// The reason begins with Docker's words.
-pub(super) fn check_attachable(network: &Network) -> Result<(), String> {
-    if network.spec.attachable {
+pub(super) fn check_attachable(tables: &Tables, node: &NodeId, network: &Network) -> Result<(), String> {
+    let knows_network = tables.node(node).is_some_and(|node| node.role == Role::Manager)
+        || tables.tasks().placed().ids_on(&network.id, node).next().is_some();
+
+    let reason = if !network.spec.attachable {
+        "only one that was created with --attachable is"
+    } else if knows_network || is_open_to_all_nodes(tables, network) {
         return Ok(());
-    }
-    Err(format!(
-        "network {} not manually attachable: only one that was created with --attachable is",
-        network.name()
-    ))
+    } else {
+        "this node is no manager and has no task on it, so its stack file must say \"attachable: true\""
+    };
+    Err(format!("network {} not manually attachable: {reason}", network.name()))
+}
+
+/// Only the networks of a stack are attachable without anybody asking for it.
+fn is_open_to_all_nodes(tables: &Tables, network: &Network) -> bool {
+    let stack = network.spec.annotations.stack().and_then(|name| tables.stacks().by_name(name));
+    let Some(stack) = stack.filter(|_| network.spec.is_attachable_by_default()) else { return true };
+
+    let revision = tables.revisions().get(&stack.revision_id(stack.revision()));
+    let mut declared = revision.into_iter().flat_map(|revision| &revision.spec.networks);
+    declared.any(|spec| spec.annotations.name == network.name() && spec.is_explicitly_attachable())
 }
 
 fn check_node(node: &Node, network: &Network) -> Result<(), String> {

@@ -1,7 +1,10 @@
+use proto::model::{Meta, NetworkSpec, Revision, Rollout, RolloutState, STACK_LABEL, StackSpec};
 use tonic::Code;
 
 use super::*;
-use crate::fixtures::{manager, network, network_id, node, node_id, put, remove, store};
+use crate::fixtures::{
+    manager, network, network_id, node, node_id, put, remove, service, stack_with, store, task,
+};
 
 /// Two nodes, the attachable network 1, and network 2, which is not attachable.
 async fn swarm() -> Store {
@@ -104,10 +107,46 @@ async fn nothing_is_attached_while_a_manager_runs_the_first_release() {
 #[tokio::test]
 async fn a_node_finds_only_attachable_networks() {
     let store = swarm().await;
-    assert_eq!(find_attachable(&store, network(1).name()).await.unwrap().id, network_id(1));
+    assert_eq!(find_attachable(&store, &node_id(1), network(1).name()).await.unwrap().id, network_id(1));
     for (wanted, code) in
         [("network2", Code::FailedPrecondition), ("network", Code::NotFound), ("", Code::NotFound)]
     {
-        assert_eq!(find_attachable(&store, wanted).await.unwrap_err().code(), code, "{wanted}");
+        assert_eq!(find_attachable(&store, &node_id(1), wanted).await.unwrap_err().code(), code, "{wanted}");
+    }
+}
+
+#[tokio::test]
+async fn a_stacks_network_is_open_to_all_workers_only_on_request() {
+    let store = swarm().await;
+    let mut of_stack = Network::clone(store.view().networks().get(&network_id(1)).unwrap());
+    of_stack.spec.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+    let mut declared = of_stack.spec.clone();
+    put(&store, [of_stack]).await;
+    put(&store, [manager(3, "192.0.2.3:2377")]).await;
+    put(&store, [service(1, &[1])]).await;
+    put(&store, [task(1, &service(1, &[1]), 2, &[1])]).await;
+
+    let stack = stack_with(
+        Rollout::new(1, RolloutState::Deployed, std::time::SystemTime::now()),
+        RolloutState::Deployed,
+    );
+    for is_explicit in [false, true] {
+        if is_explicit {
+            declared.annotations.labels.insert(NetworkSpec::EXPLICIT_LABEL.into(), String::new());
+        }
+        let spec = StackSpec { networks: vec![declared.clone()], ..StackSpec::default() };
+        put(&store, [Revision { id: stack.revision_id(1), meta: Meta::default(), spec, data: Vec::new() }])
+            .await;
+        put(&store, [stack.clone()]).await;
+
+        for (node, may_attach) in [(1, is_explicit), (2, true), (3, true)] {
+            let found = find_attachable(&store, &node_id(node), "network1").await;
+            let outcome = outcomes(&store, node, &[claim(node.into(), &[])]).await.remove(0);
+            assert_eq!(
+                [found.is_ok(), outcome.starts_with("10.")],
+                [may_attach; 2],
+                "node {node}: {outcome}"
+            );
+        }
     }
 }
