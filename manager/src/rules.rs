@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `rights` | which settings a token may use |
 //! | `edit` | whether a spec fits the other objects, and writes it within the caller's transaction |
+//! | `protections` | which logins and rules a deploy or a rollback must keep |
 //! | `addresses`, `published_ports`, `routes` | which addresses, ports and host names are free |
 //! | [`validate`] | whether a spec is valid by itself |
 //! | [`tasks`] | how slots, restarts, jobs and updates proceed |
@@ -23,6 +24,7 @@ pub(crate) mod condition;
 pub(crate) mod edit;
 pub(crate) mod heartbeat;
 pub(crate) mod placement;
+pub(crate) mod protections;
 pub(crate) mod published_ports;
 pub(crate) mod rights;
 pub(crate) mod routes;

@@ -28,6 +28,7 @@ use crate::rules::edit::data_guard::{self, Command, Findings, Guard};
 use crate::rules::edit::service::protections::RouteTransition;
 use crate::rules::edit::service::warnings;
 use crate::rules::placement::reach;
+use crate::rules::protections::{self, Loosening};
 use crate::rules::tasks::count::service_status;
 use crate::rules::validate::{self, limits};
 
@@ -135,19 +136,23 @@ pub(super) async fn update(
         }
         replaced = Some(Arc::clone(&current.spec));
 
-        if let Some(spec) = &spec {
+        let kept = if let Some(mut spec) = spec.clone() {
             client.check_update(&current.spec)?;
-            validate::setting_labels(spec, Some(&current.spec))?;
-            edit::service::update(tx, current, spec, attempt)?;
+            validate::setting_labels(&spec, Some(&current.spec))?;
+            let is_named =
+                |_: &_, loosening: Loosening| !request.may_be_deploy || loosening != Loosening::Removed;
+            let kept = protections::keep(tx, &current.spec, &mut spec, is_named);
+            edit::service::update(tx, current, &spec, attempt)?;
+            kept.iter().map(|protection| protection.note(current.name())).collect()
         } else {
-            edit::service::roll_back(tx, current, attempt)?;
-        }
+            edit::service::roll_back(tx, current, attempt)?
+        };
 
         let arguments = format!("service rollback {}", current.name());
         let command = if spec.is_some() { Command::Update } else { Command::Rollback(&arguments) };
         let next = &find(tx, id.as_str())?.spec;
         data_warnings = check_data_stays(tx.base(), Some(&current.spec), next, &left_data, command)?;
-        route_warnings = RouteTransition::of_service(tx, &id).warnings();
+        route_warnings = [kept, RouteTransition::of_service(tx, &id).warnings()].concat();
         Ok(())
     });
     updated.await.map_err(status)?;

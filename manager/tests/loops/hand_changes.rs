@@ -44,12 +44,16 @@ async fn begin(world: &World, spec: &StackSpec) -> Outcome {
 
 async fn deploy(world: &World, spec: &StackSpec) -> Outcome {
     let outcome = begin(world, spec).await;
+    finish(world).await;
+    outcome
+}
+
+async fn finish(world: &World) {
     for _ in 0..10 {
         world.step(&Rollouts).await;
         world.work().await;
         advance(SECOND).await;
     }
-    outcome
 }
 
 async fn roll_back(world: &World, cause: Option<Failure>) -> Outcome {
@@ -87,7 +91,7 @@ async fn a_deploy_names_what_it_overwrites_and_warns_about_protections() {
         (NOTHING, SET_VARIABLE, NOTHING, "environment.A", ""),
         (NOTHING, NOTHING, SET_VARIABLE, "", ""),
         (NOTHING, CLOSE, CLOSE, "", ""),
-        (NOTHING, CLOSE, SET_VARIABLE, "allow-from", "rules are removed; it was set by hand"),
+        (NOTHING, CLOSE, SET_VARIABLE, "", "keeps a protection (allow-from)"),
         (CLOSE, NOTHING, NOTHING, "", "(allow-from): all its rules are removed"),
         (CLOSE, |spec| spec.inbound.rules[0].peer = Selector::Any, CLOSE, "allow-from", "made by hand"),
         (NOTHING, |spec| container(spec).read_only = true, NOTHING, "read_only", "made by hand"),
@@ -116,15 +120,105 @@ async fn a_revision_that_was_never_applied_is_no_change_by_hand() {
     assert_eq!(overwritten(&outcome), "");
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_automatic_rollback_leaves_its_warning_for_the_waiting_client() {
-    let world = World::with_nodes(0).await;
-    deploy(&world, &shop(NOTHING)).await;
-    by_hand(&world, CLOSE).await;
-    deploy(&world, &shop(CLOSE)).await;
+/// Each kind of protection, and the same service without it.
+const PROTECTIONS: [(Edit, Edit); 6] = [
+    (CLOSE, NOTHING),
+    (|spec| Arc::make_mut(&mut spec.task).egress.rules.push("none".parse().unwrap()), NOTHING),
+    (|spec| publish(spec, &["10.0.0.0/8"]), |spec| publish(spec, &[])),
+    (|spec| route(spec, "www:80,allow=10.0.0.0/8"), |spec| route(spec, "www:80")),
+    (|spec| route(spec, "www:80,maintenance"), |spec| route(spec, "www:80")),
+    (|spec| route(spec, "www:80 www/admin:80,forward-auth=https://sso.test"), |spec| route(spec, "www:80")),
+];
 
-    let cause = Failure { service: "shop_db".into(), reason: "it has failed".into(), task: None };
-    assert_warns(&roll_back(&world, Some(cause)).await.stack.rollout.warnings, "loses a protection");
+fn publish(spec: &mut ServiceSpec, clients: &[&str]) {
+    let allow = clients.iter().map(|subnet| subnet.parse().unwrap()).collect();
+    spec.ports = vec![PortConfig { target: 80, published: Some(8080), allow, ..PortConfig::default() }];
+}
+
+fn route(spec: &mut ServiceSpec, routes: &str) {
+    spec.routes = routes.split(' ').map(|route| route.parse().unwrap()).collect();
+}
+
+#[track_caller]
+fn assert_protected_as(world: &World, edit: Edit) {
+    let protections =
+        |it: &ServiceSpec| (it.inbound.clone(), it.task.egress.clone(), it.ports.clone(), it.routes.clone());
+    let actual = protections(&world.store.view().services().by_name("shop_db").unwrap().spec);
+    assert_eq!(actual, protections(&shop(edit).services[0].spec));
+}
+
+fn failure() -> Failure {
+    Failure { service: "shop_db".into(), reason: "it has failed".into(), task: None }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protection_that_was_set_by_hand_outlasts_deploys_and_rollbacks() {
+    for (closed, open) in PROTECTIONS {
+        let world = World::with_nodes(0).await;
+        deploy(&world, &shop(open)).await;
+        by_hand(&world, closed).await;
+
+        let mut changed = shop(open);
+        SET_VARIABLE(&mut changed.services[0].spec);
+        for spec in [shop(open), changed] {
+            assert_warns(&deploy(&world, &spec).await.warnings, "ends it");
+            assert_protected_as(&world, closed);
+        }
+        for cause in [None, Some(failure())] {
+            roll_back(&world, cause).await;
+            finish(&world).await;
+            assert_protected_as(&world, closed);
+        }
+
+        // The revision that an atomic deploy saves does not hand the protection to the project.
+        by_hand(&world, SET_VARIABLE).await;
+        let atomic = Options { atomic: true, ..Options::default() };
+        outcome(&world, |tx| {
+            stacks::deploy(tx, "shop", &shop(open), &[], atomic, &Default::default()).unwrap()
+        })
+        .await;
+        let fallback = world.store.view().stacks().by_name("shop").unwrap().rollout.fallback.unwrap();
+        outcome(&world, |tx| stacks::roll_back_automatically(tx, "shop", fallback, &failure()).unwrap())
+            .await;
+        finish(&world).await;
+        deploy(&world, &shop(open)).await;
+        assert_protected_as(&world, closed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protection_of_the_project_outlasts_a_rollback_and_ends_with_its_line() {
+    for (closed, open) in PROTECTIONS {
+        let world = World::with_nodes(0).await;
+        deploy(&world, &shop(open)).await;
+        deploy(&world, &shop(closed)).await;
+
+        // The waiting client reads the rollout's warnings.
+        assert_warns(&roll_back(&world, Some(failure())).await.stack.rollout.warnings, "ends it");
+        finish(&world).await;
+        assert_protected_as(&world, closed);
+
+        deploy(&world, &shop(closed)).await;
+        deploy(&world, &shop(open)).await;
+        assert_protected_as(&world, open);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_is_replaced_by_a_project_that_names_it_and_returns_with_a_rollback() {
+    const OTHER: Edit = |spec| spec.inbound.rules = vec!["shop_web:80".parse().unwrap()];
+    const THIRD: Edit = |spec| spec.inbound.rules = vec!["shop_cron:80".parse().unwrap()];
+    let world = World::with_nodes(0).await;
+    deploy(&world, &shop(CLOSE)).await;
+    by_hand(&world, OTHER).await;
+
+    deploy(&world, &shop(CLOSE)).await;
+    assert_protected_as(&world, OTHER);
+    deploy(&world, &shop(THIRD)).await;
+    assert_protected_as(&world, THIRD);
+    roll_back(&world, None).await;
+    finish(&world).await;
+    assert_protected_as(&world, CLOSE);
 }
 
 fn with_default(policy: Option<DefaultPolicy>) -> StackSpec {

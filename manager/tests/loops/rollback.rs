@@ -68,7 +68,7 @@ async fn scaling_down_in_a_paused_update_keeps_the_tasks_that_work() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_names_the_protection_that_it_takes_back_even_if_it_fails() {
+async fn a_rollback_keeps_a_protection_and_names_the_limit_that_it_takes_back_even_if_it_fails() {
     let route = |text: &str| vec![text.parse::<Route>().unwrap()];
 
     for end in [UpdateState::RollbackCompleted, UpdateState::RollbackPaused] {
@@ -77,7 +77,7 @@ async fn a_rollback_names_the_protection_that_it_takes_back_even_if_it_fails() {
 
         let protect = |spec: &mut ServiceSpec| {
             set_image(spec, "bad");
-            spec.routes = route("web.test:80,allow=10.0.0.1");
+            spec.routes = route("web.test:80,allow=10.0.0.1,max-body=1MiB");
         };
         world.change_spec("web", protect).await;
         world
@@ -87,9 +87,10 @@ async fn a_rollback_names_the_protection_that_it_takes_back_even_if_it_fails() {
         let (state, message) = world.update_status("web");
         assert_eq!(state, end, "{message}");
         assert!(
-            message.ends_with("loses a protection (routes): web.test is served without allow"),
+            message.ends_with("loses a protection (routes): web.test is served without max-body"),
             "{message}"
         );
+        assert_eq!(world.service("web").spec.routes, route("web.test:80,allow=10.0.0.1"));
     }
 }
 

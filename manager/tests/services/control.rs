@@ -89,7 +89,7 @@ async fn update_service(
         service_version: service.meta.as_ref().unwrap().version,
         spec: Some(spec),
         rollback: Rollback::None.into(),
-        left_data: Vec::new(),
+        ..Default::default()
     };
     Ok(control.update_service(request).await?.into_inner().service.unwrap())
 }
@@ -101,7 +101,7 @@ async fn roll_back(swarm: &Swarm, name: &str) -> Result<(), Status> {
         service_version: service.meta.unwrap().version,
         spec: None,
         rollback: Rollback::Previous.into(),
-        left_data: Vec::new(),
+        ..Default::default()
     };
     control(swarm).update_service(request).await.map(drop)
 }

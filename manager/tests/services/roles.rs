@@ -98,7 +98,7 @@ async fn update(client: &Client, service: &Service, spec: Option<ServiceSpec>) -
         service_version: Some(wire::Version { index: service.meta.version }),
         rollback: spec.is_none().into(),
         spec: spec.as_ref().map(Into::into),
-        left_data: Vec::new(),
+        ..Default::default()
     };
     Ok(ControlClient::new(proto::capabilities::reporting(client.clone()))
         .update_service(request)

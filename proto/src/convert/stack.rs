@@ -239,6 +239,7 @@ impl TryFrom<wire::Step> for Step {
             is_forced: step.forced,
             since: time("since", step.since)?,
             replicas: step.replicas,
+            ended_protections: step.ended_protections.into_iter().collect(),
             failure: step.failure.map(Into::into),
         })
     }
@@ -252,6 +253,7 @@ impl From<&Step> for wire::Step {
             forced: step.is_forced,
             since: time_out(step.since),
             replicas: step.replicas,
+            ended_protections: step.ended_protections.iter().cloned().collect(),
             failure: step.failure.as_ref().map(Into::into),
         }
     }

@@ -1,6 +1,6 @@
 //! Stacks, their revisions, and the progress of their rollouts. See `docs/internals/stacks.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use super::{
@@ -248,6 +248,8 @@ pub struct Step {
     /// The number of replicas in the last revision that was applied to the service. As long as later revisions have the
     /// same number, the service keeps the one from `service scale`.
     pub replicas: Option<u64>,
+    /// The names of the protections that the request has named. The service keeps all others.
+    pub ended_protections: BTreeSet<String>,
     pub failure: Option<Failure>,
 }
 

@@ -140,6 +140,8 @@ pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: R
         }
     };
     let update = wire::UpdateServiceRequest {
+        // `docker stack deploy` sends the same request as `docker service update`.
+        may_be_deploy: service.member_of().is_some(),
         service_id: service.id.into(),
         service_version: Some(request.object_version()?),
         spec,

@@ -72,7 +72,7 @@ async fn scale(client: &Client, id: &str, replicas: u64) -> Result<Change> {
             service_version: Some(wire::Version { index: service.meta.version }),
             spec: Some(spec),
             rollback: 0,
-            left_data: Vec::new(),
+            ..Default::default()
         };
         before = Some(service);
         Ok(client.control().update_service(request).await)

@@ -116,6 +116,7 @@ pub async fn roll_back(
             spec: None,
             rollback: Rollback::Previous.into(),
             left_data: left_data.names.clone(),
+            may_be_deploy: false,
         };
         Ok(client.control().update_service(request).await)
     });
@@ -153,6 +154,7 @@ impl Update {
                 spec: Some(spec),
                 rollback: Rollback::None.into(),
                 left_data: self.left_data.names.clone(),
+                may_be_deploy: false,
             };
             before = Some(service);
             Ok(client.control().update_service(request).await)

@@ -28,10 +28,8 @@ fn add_a_protected_route(browser: &Browser<'_>, manager: &Host) {
     check_layout(browser, "overview-sites");
 
     manager.sh("swarmctl service update -d --route-add shop.internal:80,allow=10.0.0.0/8 shop_web").ok();
-    visit(browser, "/services/shop_web?action=rollback", ".preview .callout", "loses a protection");
-    browser.click("dialog button", "Roll back");
-    browser.wait_text("dialog .error", "An admin has limited the route");
-    manager.sh("swarmctl service rollback -d shop_web").ok();
+    visit(browser, "/services/shop_web?action=rollback", ".preview .callout", "keeps a protection");
+    manager.sh("swarmctl service update -d --route-add shop.internal:80 shop_web").ok();
 }
 
 fn maintain_and_renew(browser: &Browser<'_>, manager: &Host) {

@@ -97,13 +97,17 @@ fn every_way_keeps_changes_or_refuses_every_setting() {
         let cases = ROWS.iter().zip(&services).zip(&outputs);
         for ((row, service), output) in cases.filter(|((row, _), _)| way.applies_to(row)) {
             let case = Case { way, verdict, state, row };
-            let found =
-                [case.check_spec(&service["Spec"]), case.check_output(output), case.check_audit(&entries)];
+            let spec = &service["Spec"];
+            let found = match row.ended_by.filter(|_| case.drops_setting()) {
+                Some(flags) => vec![case.check_stays(&shop, spec, output, flags)],
+                None => vec![case.check_spec(spec), case.check_output(output), case.check_audit(&entries)],
+            };
             for fault in found.into_iter().filter_map(Result::err) {
                 eprintln!("{way:?}, {}: {fault}", row.name);
                 faults.push((way, row.name));
             }
         }
+        services = inspect(&shop);
     }
     assert!(faults.is_empty(), "{faults:?}");
 
@@ -141,6 +145,33 @@ struct Case {
 }
 
 impl Case {
+    /// One of the two rollouts of an atomic deploy lacks the setting.
+    fn drops_setting(&self) -> bool {
+        self.verdict == TakenBack || (self.state == Basic && self.verdict != Refused)
+    }
+
+    /// Then ends the protection with these `flags`, if the next step begins without it.
+    fn check_stays(
+        &self,
+        shop: &Project<'_>,
+        spec: &Value,
+        output: &Output,
+        flags: &str,
+    ) -> Result<(), String> {
+        let service = self.row.service();
+        if self.state == Basic {
+            shop.sh(&format!("swarmctl service update -d {flags} {service}")).ok();
+        }
+
+        let observed = self.row.observed(spec);
+        let has_said_so = output.stdout.contains(&format!("service {service} keeps a protection"));
+        if observed == Some(self.row.value) && has_said_so {
+            Ok(())
+        } else {
+            Err(format!("the protection is {observed:?}: {:?}", output.stdout))
+        }
+    }
+
     fn check_spec(&self, spec: &Value) -> Result<(), String> {
         let observed = self.row.observed(spec);
         if observed != self.row.expected(self.state) {
@@ -167,10 +198,8 @@ impl Case {
             return Err(format!("the refusal does not name the label: {text:?}"));
         }
 
-        // One of the two rollouts of an atomic deploy removes the setting.
-        let is_removed = self.verdict == TakenBack || (self.state == Basic && self.verdict != Refused);
         let has_warned = text.contains(&format!("service {service} loses a protection"));
-        if has_warned != (is_protection && is_removed) {
+        if has_warned != (is_protection && self.drops_setting()) {
             return Err(format!("a warning is wrong or missing: {text:?}"));
         }
 

@@ -3,7 +3,6 @@
 //! The ports of the previous spec are known only in the transaction, so it is decided here whether the update pauses
 //! instead. The tasks of the rollback are planned after the commit.
 
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::{Service, TaskId, UpdateState, UpdateStatus};
@@ -11,6 +10,7 @@ use raft_store::Transaction;
 
 use crate::infra::audit::rollout_results;
 use crate::rules::edit::service::protections;
+use crate::rules::protections::rolled_back;
 use crate::rules::published_ports::{self, Attempt};
 use crate::rules::rights::policy_limits::replaced;
 use crate::rules::volumes::project_files;
@@ -37,10 +37,11 @@ pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &Cause, now:
     };
 
     let next = match with_previous_spec(tx, service) {
-        Ok(previous) => {
+        Ok((previous, notes)) => {
             replaced::restore_service(tx, &previous.spec);
 
-            let message = with_lost_protections(format!("update rolled back {phrase}"), &previous);
+            let message = [vec![format!("update rolled back {phrase}")], notes].concat().join("; ");
+            let message = with_lost_protections(message, &previous);
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
         }
         Err(reason) => {
@@ -62,22 +63,23 @@ pub(super) fn with_lost_protections(message: String, service: &Service) -> Strin
     losses.fold(message, |message, loss| format!("{message}; {}", loss.warning))
 }
 
-/// The error is the reason why the service cannot have that spec.
-fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service, String> {
+/// Also returns a note on each protection that stays. The error is the reason why the service cannot have that spec.
+fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<(Service, Vec<String>), String> {
     let previous = service.previous_spec.as_ref().ok_or("the service has no previous spec")?;
+    let (previous, notes) = rolled_back(tx, service, previous);
     // After scaling in the middle of an update, going back would only undo the scaling.
     if previous.task == service.spec.task
         && previous.ports == service.spec.ports
         && previous.routes == service.spec.routes
     {
-        return Err("the previous spec has the same tasks".into());
+        return Err([vec!["the previous spec has the same tasks".into()], notes].concat().join("; "));
     }
     if let Some(config) =
         previous.task.networks.iter().find(|config| tx.networks().get(&config.network).is_none())
     {
         return Err(format!("network {} of the previous spec was removed", config.network));
     }
-    project_files::check_unreleased(tx, previous).map_err(|reason| format!("the previous spec {reason}"))?;
+    project_files::check_unreleased(tx, &previous).map_err(|reason| format!("the previous spec {reason}"))?;
     let policy = tx.cluster().map(|cluster| cluster.spec.task_policy).unwrap_or_default();
     let container = &previous.task.container;
     if (container.has_privileged_process() && !policy.allow_privileged)
@@ -86,9 +88,7 @@ fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service
         return Err("the swarm no longer allows the privileges or devices of the previous spec".into());
     }
     let attempt = Attempt { id: rand::random(), is_first: true };
-    let endpoint = published_ports::publish(tx, &service.id, previous, Some(service), attempt);
-    Ok(Service {
-        endpoint: endpoint.map_err(|error| error.to_string())?,
-        ..service.with_spec(Arc::clone(previous))
-    })
+    let endpoint = published_ports::publish(tx, &service.id, &previous, Some(service), attempt);
+    let endpoint = endpoint.map_err(|error| error.to_string())?;
+    Ok((Service { endpoint, ..service.with_spec(previous) }, notes))
 }

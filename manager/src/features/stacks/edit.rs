@@ -159,7 +159,7 @@ impl Plan {
             Trial::new(copy, stack, Kind::Deploy, TargetRevision::Current).run(&rolled_out, pruned)?;
         plan.steps.extend(trial.steps);
         plan.changes.extend(trial.changes.into_iter().map(|it| Change { overwritten: Vec::new(), ..it }));
-        plan.warnings = [trial.warnings, trial.lost_protections].concat();
+        plan.warnings = [trial.warnings, trial.protections].concat();
         Ok(plan)
     }
 }
@@ -172,6 +172,7 @@ fn finished_step(tx: &Transaction, last: Option<&Step>) -> Step {
         is_forced: false,
         since: tx.now(),
         replicas: last.and_then(|step| step.replicas),
+        ended_protections: BTreeSet::new(),
         failure: None,
     }
 }

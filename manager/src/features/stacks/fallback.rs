@@ -8,7 +8,7 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::hand_changes::{self, Baseline};
-use super::{history, maintenance, members};
+use super::{history, kept_protections, members};
 use crate::features::stacks::replica_count;
 
 /// Describes the revision of a snapshot.
@@ -94,7 +94,8 @@ fn keep_changes(
     actual: &Service,
     wanted: Option<&StackService>,
 ) {
-    let mut spec = maintenance::without_manual(&history::by_names(tables, actual).spec, &declared.spec);
+    let mut spec =
+        kept_protections::without_manual(tables, &history::by_names(tables, actual).spec, &declared.spec);
 
     // A number of replicas that was set by hand lasts only while the revisions agree on theirs.
     let replicas = replica_count::replicas(&declared.spec);
@@ -104,7 +105,7 @@ fn keep_changes(
         spec.mode = declared.spec.mode;
     }
 
-    let changed = hand_changes::deviations(declared, &spec);
+    let changed = hand_changes::deviations(tables, declared, &spec);
     if !changed.is_empty()
         && !hand_changes::overwritten(tables, stack, actual, &changed, Baseline::AllRevisions).is_empty()
     {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, StackService, StepState};
 use raft_store::Tables;
 
-use super::{compare, history, maintenance, moved_ports, switches, volume_labels};
+use super::{compare, history, kept_protections, moved_ports, switches, volume_labels};
 use crate::rules::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
@@ -46,7 +46,7 @@ pub(super) fn overwritten(
     let actual = history::by_names(tables, service).spec;
     let mut overwritten = changed.to_vec();
     for declared in candidates {
-        let differences = deviations(declared, &actual);
+        let differences = deviations(tables, declared, &actual);
         overwritten.retain(|setting| differences.binary_search(setting).is_ok());
     }
     overwritten.retain(|setting| !is_interim(tables, stack, &actual, setting));
@@ -66,12 +66,16 @@ fn is_interim(tables: &Tables, stack: &Stack, actual: &ServiceSpec, setting: &st
         "ports" => moved_ports::interim(&moved_ports::unfinished(tables, stack, services), declared),
         _ => return false,
     };
-    interim.spec != declared.spec && deviations(&interim, actual).iter().all(|other| other != setting)
+    interim.spec != declared.spec && deviations(tables, &interim, actual).iter().all(|other| other != setting)
 }
 
-/// Names the settings in which a service differs from its spec in a revision.
-pub(super) fn deviations(declared: &StackService, actual: &ServiceSpec) -> Vec<String> {
-    compare::differences(&as_applied(declared, actual), &maintenance::without_manual(actual, &declared.spec))
+/// Names the settings in which a service differs from its spec in a revision, except for the protections that a
+/// rollout keeps.
+pub(super) fn deviations(tables: &Tables, declared: &StackService, actual: &ServiceSpec) -> Vec<String> {
+    compare::differences(
+        &as_applied(declared, actual),
+        &kept_protections::without_manual(tables, actual, &declared.spec),
+    )
 }
 
 /// Returns one warning for each protection that is lost or overwritten.

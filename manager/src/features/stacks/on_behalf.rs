@@ -31,21 +31,12 @@ pub(super) fn check_step(
     Check::new(&trial, grant).step(current, &after.spec).map_err(Error::Denied)
 }
 
-/// Fits the target of an automatic rollback into the token's policy limits, since a refusal would leave the
-/// failed deploy in place. Returns a warning for each object that differs from its revision.
+/// Fits the networks of an automatic rollback into the token's policy limits, since a refusal would leave the
+/// failed deploy in place. Returns a warning for each one that differs from its revision.
 pub(super) fn confine_fallback(tables: &Tables, stack: &Stack, target: &mut StackSpec) -> Vec<String> {
     let Some(grant) = &stack.rollout.grant else { return Vec::new() };
-    let warning = |kind: &str, name: &str| {
-        format!("the policy of {kind} {name} is not rolled back, because an admin has limited it")
-    };
 
     let mut warnings = Vec::new();
-    for service in &mut target.services {
-        if policy_limits::confine_service(tables, grant, &mut service.spec) {
-            warnings.push(warning("service", service.name()));
-        }
-    }
-
     let planned = default_policies::plan(tables, stack.id.as_str(), &target.networks).networks;
     for (declared, planned) in target.networks.iter_mut().zip(&planned) {
         if let Some(network) = tables.networks().by_name(&planned.annotations.name)
@@ -53,7 +44,10 @@ pub(super) fn confine_fallback(tables: &Tables, stack: &Stack, target: &mut Stac
             && policy_limits::check_network(tables, grant, Some(&network.spec), planned).is_err()
         {
             declared.driver.options.insert(POLICY_OPTION.into(), network.spec.default_policy().name().into());
-            warnings.push(warning("network", network.name()));
+            let name = network.name();
+            warnings.push(format!(
+                "the policy of network {name} is not rolled back, because an admin has limited it"
+            ));
         }
     }
     warnings
@@ -76,8 +70,8 @@ pub(super) fn check_beginning(trial: &Transaction, rollout: &Rollout) -> Result<
     Ok(())
 }
 
-/// Closes what the leader's work on a rollout has just opened. An admin may have closed a route since the request was
-/// checked, and an automatic rollback may return to a revision from before that.
+/// Closes what the leader's work on a rollout has just opened. An admin may have tightened a protection since the request
+/// that ends it was checked.
 pub(super) fn keep_routes_closed(tx: &mut Transaction, stack: &StackName, grant: &Grant) {
     let mut warnings = Vec::new();
     for breach in policy_limits::routes::breaches(tx, grant, &[]) {

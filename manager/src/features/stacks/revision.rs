@@ -60,7 +60,7 @@ fn changed_service(tables: &Tables, stack: &Stack, declared: &StackService) -> O
     let name = declared.name();
     let actual = members::service(tables, stack.id.as_str(), name).ok()?;
 
-    let deviations = hand_changes::deviations(declared, &history::by_names(tables, actual).spec);
+    let deviations = hand_changes::deviations(tables, declared, &history::by_names(tables, actual).spec);
     let settings = hand_changes::overwritten(tables, stack, actual, &deviations, Baseline::AllRevisions);
     (!settings.is_empty()).then(|| format!("service {name}: {}", settings.join(", ")))
 }

@@ -12,7 +12,7 @@ use raft_store::{Tables, Transaction};
 use super::kind::Kind;
 use super::members::check_owner;
 use super::replica_count::keeps_replicas;
-use super::{compare, maintenance, volume_labels};
+use super::{compare, kept_protections, volume_labels};
 use crate::error::Error;
 use crate::rules::edit;
 use crate::rules::published_ports::Attempt;
@@ -24,7 +24,7 @@ pub(super) fn apply(
     step: &Step,
     kind: Kind,
 ) -> Result<Option<Arc<Service>>, Error> {
-    let wanted = &*maintenance::keep(tx, wanted);
+    let wanted = &kept_protections::keep(tx, wanted, step);
     let attempt = Attempt { id: rand::random(), is_first: true };
     let current = tx.services().by_dns_name(wanted.name()).next().cloned();
     let Some(current) = current else {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use proto::model::{Rollout, Route, Service, Stack, StackService, StepState};
 use raft_store::{Tables, Transaction};
 
-use super::maintenance;
+use super::kept_protections;
 use crate::error::Error;
 use crate::rules::edit;
 
@@ -31,7 +31,10 @@ pub(super) fn pending(tables: &Tables, rollout: &Rollout, services: &[StackServi
     let mut switches = compare(tables, rollout, services, &declared(services));
     switches.retain(Switch::moves_requests);
 
-    let dropped = dropped_protections(tables, services);
+    let mut dropped = dropped_protections(tables, services);
+    dropped.retain(|(name, route)| {
+        rollout.steps.get(*name).is_some_and(|it| kept_protections::ends_all(it, route))
+    });
     for switch in &mut switches {
         let Some(moving) = switch.stored.values().next() else { continue };
         let guards = dropped.iter().filter(|(_, route)| covers(moving, route));
@@ -69,7 +72,10 @@ pub(super) fn make_now(
         locations.iter().map(|location| (location.clone(), declared.remove(location).unwrap_or_default()));
 
     let switches = compare(tx, rollout, services, &wanted.collect());
-    switches.iter().filter(|switch| switch.stored != switch.wanted).try_for_each(|switch| switch.make(tx))
+    switches
+        .iter()
+        .filter(|switch| switch.stored != switch.wanted)
+        .try_for_each(|switch| switch.make(tx, rollout))
 }
 
 /// The shares that a revision declares, by location.
@@ -161,13 +167,13 @@ impl Switch {
         }
     }
 
-    fn make(&self, tx: &mut Transaction) -> Result<(), Error> {
+    fn make(&self, tx: &mut Transaction, rollout: &Rollout) -> Result<(), Error> {
         self.release(tx);
         for (name, route) in &self.wanted {
             let service =
                 tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
-            let kept = maintenance::kept_route(tx, &service.spec.annotations, route);
-            edit::route::add(tx, &service, kept.as_ref().unwrap_or(route))?;
+            let route = kept_protections::keep_in_route(tx, &service.spec, route, rollout.steps.get(name));
+            edit::route::add(tx, &service, &route)?;
         }
         Ok(())
     }
@@ -229,6 +235,6 @@ pub(super) fn make_due(
     due.retain(|switch| switch.is_taker(taker) && switch.takers().all(is_done));
 
     let mut trial = tx.trial();
-    due.iter().try_for_each(|switch| switch.make(&mut trial))?;
-    due.iter().try_for_each(|switch| switch.make(tx))
+    due.iter().try_for_each(|switch| switch.make(&mut trial, rollout))?;
+    due.iter().try_for_each(|switch| switch.make(tx, rollout))
 }

@@ -12,7 +12,7 @@ use raft_store::Transaction;
 
 use super::hand_changes::{self, Baseline};
 use super::kind::{Kind, TargetRevision};
-use super::{compare, maintenance, scratch, volume_labels};
+use super::{compare, kept_protections, scratch, volume_labels};
 use crate::error::Error;
 use crate::features::stacks::replica_count;
 use crate::rules::edit::service::protections::RouteTransition;
@@ -41,7 +41,7 @@ pub(super) struct Findings {
     pub changes: Vec<Change>,
     pub warnings: Vec<String>,
     /// The warnings about protections, which also matter if nobody has asked for the rollout.
-    pub lost_protections: Vec<String>,
+    pub protections: Vec<String>,
 }
 
 pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
@@ -84,7 +84,7 @@ impl<'a> Trial<'a> {
             self.tx.remove(service);
         }
         let transition = RouteTransition::of_stack(&self.tx, self.stack.id.as_str());
-        self.findings.lost_protections.extend(transition.losses());
+        self.findings.protections.extend(transition.losses());
         self.findings.warnings.extend(transition.dropped_routes());
         Ok(std::mem::take(&mut self.findings))
     }
@@ -98,12 +98,14 @@ impl<'a> Trial<'a> {
         let name = wanted.name();
         let last = self.stack.rollout.steps.get(name);
         let reason_to_force = self.reason_to_force(wanted);
+        let protections = kept_protections::decide(&self.tx, self.stack, self.kind, &wanted.spec);
         let mut step = Step {
             state: StepState::Waiting,
             effect: Effect::Create,
             is_forced: reason_to_force.is_some(),
             since: self.tx.now(),
             replicas: last.and_then(|last| last.replicas),
+            ended_protections: protections.ended,
             failure: None,
         };
 
@@ -119,7 +121,11 @@ impl<'a> Trial<'a> {
         };
         step.effect = change.effect().into();
 
-        self.warn_once(maintenance::warnings(&after.spec, &wanted.spec));
+        for note in protections.notes {
+            if !self.findings.protections.contains(&note) {
+                self.findings.protections.push(note);
+            }
+        }
         self.findings.warnings.extend(scaled_to_nothing(&after, wanted));
         if step.effect != Effect::Keep {
             if !change.restarted_tasks.is_empty() {
@@ -158,7 +164,7 @@ impl<'a> Trial<'a> {
                 if self.kind == Kind::Deploy { Baseline::Projects } else { Baseline::AllRevisions };
             overwritten = hand_changes::overwritten(self.tx.base(), self.stack, before, &reasons, baseline);
             let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
-            self.findings.lost_protections.extend(losses);
+            self.findings.protections.extend(losses);
         }
 
         if reasons.is_empty() {

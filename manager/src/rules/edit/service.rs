@@ -20,6 +20,7 @@ use raft_store::{Tables, Transaction};
 pub(super) use self::last_good::unproven_since;
 use super::{policy, task_policy};
 use crate::error::Error;
+use crate::rules::protections::rolled_back;
 use crate::rules::published_ports::{self, Attempt};
 use crate::rules::{capabilities, validate};
 
@@ -83,11 +84,16 @@ pub(crate) fn updated(
     admit(tx, current, next, attempt)
 }
 
-pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attempt) -> Result<(), Error> {
-    let next = with_previous_spec(tx, current)?;
+/// Returns a note on each protection that stays.
+pub(crate) fn roll_back(
+    tx: &mut Transaction,
+    current: &Service,
+    attempt: Attempt,
+) -> Result<Vec<String>, Error> {
+    let (next, notes) = with_previous_spec(tx, current)?;
     let next = admit(tx, current, next, attempt)?;
     tx.update(next);
-    Ok(())
+    Ok(notes)
 }
 
 /// Changes the spec and the previous spec alike, so that an update continues, and its rollback keeps the change.
@@ -200,7 +206,7 @@ fn rollback_started(now: SystemTime) -> Box<UpdateStatus> {
     })
 }
 
-fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
+fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<(Service, Vec<String>), Error> {
     if let Some(status) = current.automatic_rollback() {
         return Err(Error::Precondition(format!(
             "service {:?} was already rolled back, and another rollback would restore the settings that \
@@ -212,12 +218,13 @@ fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Er
 
     let no_previous =
         || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
-    let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
+    let (previous, notes) = rolled_back(tx, current, current.previous_spec.as_ref().ok_or_else(no_previous)?);
     volumes::check_rollback(tx, &current.spec, &previous)?;
-    Ok(Service {
+    let next = Service {
         // A job has no rolling updates, so nothing would end this one.
         update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),
         job_status: job::rolled_back(current, &previous, tx.now()).map(Box::new),
         ..current.with_spec(previous)
-    })
+    };
+    Ok((next, notes))
 }

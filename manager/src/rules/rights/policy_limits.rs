@@ -8,18 +8,17 @@ pub(crate) mod logins;
 pub(crate) mod replaced;
 pub(crate) mod routes;
 
-use std::sync::Arc;
-
 use proto::capabilities::Capability;
 use proto::model::{
-    AccessRole, Annotations, Grant, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule, Route,
-    Selector, ServiceSpec,
+    AccessRole, Annotations, Grant, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, Route, Selector,
+    ServiceSpec,
 };
 use raft_store::{Tables, Transaction};
 
 use super::foreign::find_network;
 use super::refusal::needs_role;
 use crate::rules::capabilities;
+use crate::rules::protections::is_within;
 
 /// Begins the id of each limit that `replaced` has saved.
 const SAVED: &str = "replaced/";
@@ -124,30 +123,6 @@ pub(crate) fn check_service(
     if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }
 }
 
-/// Replaces the rules in `spec` that would loosen a limit, and returns whether there were any.
-pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut ServiceSpec) -> bool {
-    let name = &spec.annotations.name;
-    let current = tables.services().by_name(name).map(|service| &*service.spec);
-    if check_service(tables, grant, name, current, spec).is_ok() {
-        return false;
-    }
-
-    let limit = tables.policy_limits().get(&service_id(name));
-    let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
-    let egress = limit.map_or(&OPEN, |limit| &limit.egress);
-
-    if loosens(egress, current.map(|it| &it.task.egress), &spec.task.egress) {
-        Arc::make_mut(&mut spec.task).egress.clone_from(egress);
-    }
-    if loosens(inbound, current.map(|it| &it.inbound), &spec.inbound) {
-        spec.inbound.clone_from(inbound);
-    }
-    if !is_enforced(inbound) && check_exceptions(tables, grant, current, spec).is_err() {
-        spec.inbound = current.map(|it| it.inbound.clone()).unwrap_or_default();
-    }
-    true
-}
-
 /// A service's own rules replace the default of its networks. Where an admin denies by default, a token must
 /// name each service that it lets in.
 fn check_exceptions(
@@ -213,34 +188,6 @@ const fn is_enforced(policy: &Policy) -> bool {
     policy.is_set() && !policy.is_audit
 }
 
-/// Returns whether `policy` allows nothing that `limit` would drop or count.
-fn is_within(policy: &Policy, limit: &Policy) -> bool {
-    if !limit.is_set() {
-        return true;
-    }
-    // An unset policy allows everything, and one that only audits drops nothing.
-    if !policy.is_set() || (policy.is_audit && !limit.is_audit) {
-        return false;
-    }
-
-    let mut allowing = policy.rules.iter().filter(|rule| rule.peer != Selector::None);
-    allowing.all(|rule| limit.rules.iter().any(|wider| includes(wider, rule)))
-}
-
-fn includes(wider: &PolicyRule, rule: &PolicyRule) -> bool {
-    let has_peer = match (&wider.peer, &rule.peer) {
-        (Selector::Any, _) => true,
-        (Selector::Subnet(wider), Selector::Subnet(subnet)) => wider.contains(subnet),
-        (wider, peer) => wider == peer,
-    };
-    let has_ports = wider.ports.is_none_or(|wider| {
-        rule.ports.is_some_and(|it| {
-            it.protocol == wider.protocol && wider.first <= it.first && it.last <= wider.last
-        })
-    });
-    has_peer && has_ports
-}
-
 fn default_of(network: &NetworkSpec) -> Policy {
     network.default_policy().policy().unwrap_or_default()
 }
@@ -251,33 +198,4 @@ fn service_id(name: &str) -> PolicyLimitId {
 
 fn network_id(network: &NetworkSpec) -> PolicyLimitId {
     format!("network/{}", network.annotations.name.to_ascii_lowercase()).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn policy(text: &str) -> Policy {
-        let rules = text.trim_end_matches("(audit)").split_whitespace().map(|rule| rule.parse().unwrap());
-        Policy { rules: rules.collect(), is_audit: text.ends_with("(audit)") }
-    }
-
-    #[test]
-    fn a_policy_is_within_another_only_if_it_allows_nothing_more() {
-        for (tighter, looser) in [
-            ("any", ""),
-            ("none", "api"),
-            ("api", "api web"),
-            ("api:80", "api"),
-            ("api:80", "any:80"),
-            ("api:80-81", "api:80-82"),
-            ("api:53", "api:53 api:53/udp"),
-            ("10.0.1.0/24:443", "10.0.0.0/8:443"),
-            ("api", "api (audit)"),
-            ("(audit)", ""),
-        ] {
-            assert!(is_within(&policy(tighter), &policy(looser)), "{tighter:?} in {looser:?}");
-            assert!(!is_within(&policy(looser), &policy(tighter)), "{looser:?} in {tighter:?}");
-        }
-    }
 }

@@ -45,7 +45,7 @@ async fn an_older_client_lists_and_removes_every_service_but_drops_no_setting() 
             service_version: service.meta.unwrap().version,
             spec: service.spec,
             rollback: Rollback::None.into(),
-            left_data: Vec::new(),
+            ..Default::default()
         };
         let refusal = control.update_service(of_0_1(update)).await.unwrap_err();
         assert_eq!(

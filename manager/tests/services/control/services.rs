@@ -181,7 +181,7 @@ async fn a_rollback_takes_the_previous_spec() {
         service_version: service.meta.as_ref().unwrap().version,
         spec: None,
         rollback: Rollback::Previous.into(),
-        left_data: Vec::new(),
+        ..Default::default()
     };
     let view = swarm.store.view();
     let none = control.update_service(rollback(&first)).await;

@@ -36,9 +36,9 @@ async fn an_admins_rules_hold_on_every_path_until_an_admin_lifts_them() {
 
     create(&token, &web("api", "")).await.unwrap();
     change(&swarm.local(), Some(web("api", "any:443"))).await.unwrap();
-    assert_refused(change(&token, None).await, LIMITED);
+    assert_eq!(change(&token, None).await.unwrap().spec.task.egress, policy("any:443"));
+    assert_refused(deploy(&token, &web("api", "any")).await, LIMITED);
     for looser in [web("api", "any"), web("api", "")] {
-        assert_refused(deploy(&token, &looser).await, LIMITED);
         assert_refused(change(&token, Some(looser)).await, LIMITED);
     }
 
@@ -48,7 +48,7 @@ async fn an_admins_rules_hold_on_every_path_until_an_admin_lifts_them() {
     assert_refused(create(&token, &web("", "")).await, LIMITED);
     create(&token, &web("", "any:443")).await.unwrap();
 
-    deploy(&swarm.local(), &web("api", "")).await.unwrap();
+    deploy(&swarm.local(), &web("api", "any")).await.unwrap();
     roll_out(&swarm).await;
     change(&token, Some(web("api", "any"))).await.unwrap();
     assert_refused(change(&token, Some(web("api db", "any"))).await, "to allow-from api");
@@ -92,7 +92,6 @@ async fn a_tokens_failed_atomic_deploy_returns_to_the_admins_rules() {
     roll_out(&swarm).await;
 
     assert_eq!(stored(&swarm, "shop_web").spec, before.spec);
-    assert_eq!(swarm.store.view().stacks().by_name("shop").unwrap().rollout.warnings, [""; 0]);
     swarm.stop().await;
 }
 
@@ -118,7 +117,10 @@ async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
         let view = swarm.store.view();
         assert_eq!(view.networks().by_name("shop_net").unwrap().spec.default_policy(), DefaultPolicy::Deny);
         let warnings = view.stacks().by_name("shop").unwrap().rollout.warnings.concat();
-        assert_eq!(warnings.matches("is not rolled back").count(), 2, "{warnings}");
+        assert!(
+            warnings.contains("is not rolled back") && warnings.contains("keeps a protection"),
+            "{warnings}"
+        );
         swarm.stop().await;
     }
 }
@@ -133,7 +135,10 @@ async fn an_admins_failed_atomic_deploy_loosens_no_limit() {
 
         assert_refused(send(&token, shop(OTHER, "deny", "good")).await, LIMITED);
         assert_refused(send(&token, shop(API, "allow", "good")).await, LIMITED);
-        send(&token, shop(API, "deny", "next")).await.unwrap();
+        // The rollback has kept rules that are tighter.
+        let rules = if failed == "none" { failed } else { API };
+        assert_eq!(stored(&swarm, "shop_web").spec.inbound, policy(rules));
+        send(&token, shop(rules, "deny", "next")).await.unwrap();
         swarm.stop().await;
     }
 }

@@ -48,15 +48,17 @@ async fn an_admins_login_stays_encrypted() {
 #[tokio::test]
 async fn an_admins_protection_holds_on_every_path_until_an_admin_lifts_it() {
     let (swarm, token) = closed_shop().await;
-    assert_refused(update(&token, &stored(&swarm, "shop_web"), None).await, LIMITED);
-    for looser in [
-        OPEN,
-        "shop:80,allow=10.0.0.0/7",
-        &format!("{CLOSED},trust=192.0.2.1"),
-        &format!("{CLOSED} shop/app:80"),
-    ] {
-        assert_refused(deploy(&token, &web(looser)).await, "to allow=10.0.0.0/8");
-        assert_refused(change(&swarm, &token, looser).await, LIMITED);
+    update(&token, &stored(&swarm, "shop_web"), None).await.unwrap();
+    deploy(&token, &web(OPEN)).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+    assert_eq!(stored(&swarm, "shop_web").spec.routes, web(CLOSED).routes);
+
+    for wider in ["shop:80,allow=10.0.0.0/7", &format!("{CLOSED},trust=192.0.2.1")] {
+        assert_refused(deploy(&token, &web(wider)).await, "to allow=10.0.0.0/8");
+        assert_refused(change(&swarm, &token, wider).await, LIMITED);
+    }
+    for open in [OPEN, &format!("{CLOSED} shop/app:80")] {
+        assert_refused(change(&swarm, &token, open).await, LIMITED);
     }
     change(&swarm, &token, "shop:81,allow=10.1.0.0/16,log blog:80").await.unwrap();
 
@@ -67,6 +69,32 @@ async fn an_admins_protection_holds_on_every_path_until_an_admin_lifts_it() {
 
     change(&swarm, &swarm.local(), OPEN).await.unwrap();
     change(&swarm, &token, CLOSED).await.unwrap();
+    change(&swarm, &token, OPEN).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_ends_only_its_own_maintenance() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let set = async |client: &Client, is_on, allowed: &[&str]| {
+        let allowed = allowed.iter().map(ToString::to_string).collect();
+        let request =
+            wire::SetRouteMaintenanceRequest { route: "shop".into(), is_on, allowed, ..Default::default() };
+        ControlClient::new(client.clone()).set_route_maintenance(request).await
+    };
+    create(&token, &web(CLOSED)).await.unwrap();
+    set(&token, true, &[]).await.unwrap();
+    set(&token, false, &[]).await.unwrap();
+
+    set(&swarm.local(), true, &[]).await.unwrap();
+    assert_refused(set(&token, false, &[]).await, "to maintenance");
+    assert_refused(set(&token, true, &["0.0.0.0/0"]).await, LIMITED);
+    assert_refused(change(&swarm, &token, CLOSED).await, LIMITED);
+
+    // The `allow` is still the token's own.
+    change(&swarm, &token, "shop:80,maintenance").await.unwrap();
+    set(&swarm.local(), false, &[]).await.unwrap();
     change(&swarm, &token, OPEN).await.unwrap();
     swarm.stop().await;
 }
@@ -125,8 +153,21 @@ async fn a_running_deploy_keeps_what_an_admin_closes_meanwhile() {
     roll_out(&swarm).await;
 
     assert_eq!(stored(&swarm, "shop_other").spec.routes, web(CLOSED).routes);
-    let warnings = swarm.store.view().stacks().by_name("shop").unwrap().rollout.warnings.concat();
-    assert!(warnings.contains("keeps the protections"), "{warnings}");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_running_deploy_does_not_end_what_an_admin_tightens_meanwhile() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    deploy(&token, &web("shop:80,allow=10.0.0.0/7")).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+
+    deploy(&token, &web(OPEN)).await.unwrap();
+    change(&swarm, &swarm.local(), CLOSED).await.unwrap();
+    roll_out(&swarm).await;
+
+    assert_eq!(stored(&swarm, "shop_web").spec.routes, web(CLOSED).routes);
     swarm.stop().await;
 }
 

@@ -93,8 +93,9 @@ prop_compose! {
         effect in value::<wire::Effect, _>(),
         (is_forced, replicas) in any::<(bool, Option<u64>)>(),
         (since, failure) in (time(), option::of(failure())),
+        ended_protections in proptest::collection::btree_set(any::<String>(), 0..3),
     ) -> Step {
-        Step { state, effect, is_forced, since, replicas, failure }
+        Step { state, effect, is_forced, since, replicas, ended_protections, failure }
     }
 }
 

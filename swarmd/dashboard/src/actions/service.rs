@@ -138,7 +138,7 @@ impl Action {
             service_version: Some(Version { index: version }),
             spec: Some((&spec).into()),
             rollback: rollback.into(),
-            left_data: Vec::new(),
+            ..Default::default()
         };
         let warnings = api.control().update_service(request).await?.into_inner().warnings;
         Ok(with_warnings(result, &warnings))

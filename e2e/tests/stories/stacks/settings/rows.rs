@@ -12,7 +12,10 @@ pub struct Row {
     pub value: &'static str,
     /// The name of the change in a deploy's plan and in the audit log.
     pub change: &'static str,
+    /// Its loss gets a warning.
     pub is_protection: bool,
+    /// The flags that end a protection which deploys and rollbacks keep.
+    pub ended_by: Option<&'static str>,
     /// `None`: `--<name>=<value>`.
     flags: Option<&'static str>,
 }
@@ -55,9 +58,9 @@ pub const ROWS: &[Row] = &[
     row("scale-on", Autoscaled, "connections=900/s", "autoscaling"),
     row("scale-down-delay", Autoscaled, "9m", "autoscaling"),
     row("routes", Idle, "shop.internal:80,sticky", "routes").flags("--route shop.internal:80,sticky"),
-    row("allow-from", Idle, "shop_routes:80", "allow-from").protects(),
+    row("allow-from", Idle, "shop_routes:80", "allow-from").stays_until("--allow-from-rm shop_routes:80"),
     row("policy-mode", Idle, "audit", "allow-from"),
-    row("allow-egress", Idle, "none", "allow-egress").protects(),
+    row("allow-egress", Idle, "none", "allow-egress").stays_until("--allow-egress-rm none"),
     row("egress-mode", Idle, "audit", "allow-egress"),
     row("allow-metadata", Idle, "true", "allow-metadata"),
     row("pinned-secrets", Idle, "key", "secret key")
@@ -73,11 +76,11 @@ pub const ROWS: &[Row] = &[
     ),
     row("allow", Port, "192.168.77.0/24", "ports")
         .flags("--publish-add published=8080,target=80,allow=192.168.77.0/24")
-        .protects(),
+        .stays_until("--publish-add published=8080,target=80"),
 ];
 
 const fn row(name: &'static str, kind: Kind, value: &'static str, change: &'static str) -> Row {
-    Row { name, kind, value, change, is_protection: false, flags: None }
+    Row { name, kind, value, change, is_protection: false, ended_by: None, flags: None }
 }
 
 /// The volume `data` in a stack file.
@@ -102,6 +105,10 @@ impl Kind {
 impl Row {
     const fn protects(self) -> Self {
         Self { is_protection: true, ..self }
+    }
+
+    const fn stays_until(self, flags: &'static str) -> Self {
+        Self { ended_by: Some(flags), ..self }
     }
 
     const fn flags(self, flags: &'static str) -> Self {

@@ -1,4 +1,4 @@
-//! Tells which protections a service would lose by a rollback, before anybody asks for it.
+//! Tells which protections a service would keep or lose by a rollback, before anybody asks for it.
 
 use proto::stats::{RollbackPreview, RollbackQuery};
 use raft_store::Transaction;
@@ -6,6 +6,7 @@ use raft_store::Transaction;
 use crate::error::Error;
 use crate::features::monitoring::problems::Snapshot;
 use crate::rules::edit::service::protections::{self, RouteTransition};
+use crate::rules::protections::rolled_back;
 
 pub(super) fn preview(snapshot: &Snapshot, query: &RollbackQuery) -> Result<RollbackPreview, Error> {
     let id = query.service_id.as_str();
@@ -13,9 +14,10 @@ pub(super) fn preview(snapshot: &Snapshot, query: &RollbackQuery) -> Result<Roll
     let Some(previous) = &service.previous_spec else { return Ok(RollbackPreview::default()) };
 
     let mut trial = Transaction::trial_on(snapshot.tables.clone(), snapshot.now);
+    let (previous, kept) = rolled_back(&trial, service, previous);
     trial.update(service.with_spec(previous.clone()));
 
-    let own = protections::lost(&service.spec, previous).into_iter().map(|loss| loss.warning);
+    let own = protections::lost(&service.spec, &previous).into_iter().map(|loss| loss.warning);
     let of_routes = RouteTransition::of_service(&trial, &service.id).warnings();
-    Ok(RollbackPreview { warnings: own.chain(of_routes).collect() })
+    Ok(RollbackPreview { warnings: kept.into_iter().chain(own).chain(of_routes).collect() })
 }

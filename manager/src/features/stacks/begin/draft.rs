@@ -126,15 +126,14 @@ impl Draft {
         rollout.steps = findings.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
-        let lost_protections =
-            [policies.warnings, storage.warnings, findings.lost_protections, regained].concat();
+        let protections = [policies.warnings, storage.warnings, findings.protections, regained].concat();
         if kind == Kind::AutomaticRollback {
-            rollout.warnings.extend_from_slice(&lost_protections);
+            rollout.warnings.extend_from_slice(&protections);
         }
 
         let mut outcome = Outcome {
             changes: [resources.changes.clone(), findings.changes].concat(),
-            warnings: [placement.warnings, findings.warnings, lost_protections].concat(),
+            warnings: [placement.warnings, findings.warnings, protections].concat(),
             refusals: placement.refusals,
             stack,
             is_first,

@@ -1,12 +1,13 @@
-//! Finds the protections that a service loses with a new spec. A deploy or a rollback replaces the whole spec,
-//! so its user may not know about them.
+//! Words a warning for each protection that a service loses with a new spec. [`crate::rules::protections`] decides which
+//! of them stay.
 
 mod routes;
 mod transition;
 
-use proto::model::{Policy, PolicyRule, PortConfig, Selector, ServiceSpec};
+use proto::model::{Policy, PolicyRule, Selector, ServiceSpec};
 
 pub(crate) use self::transition::RouteTransition;
+use crate::rules::protections::loosened_port;
 
 pub(crate) struct Loss {
     /// The name that `stack diff` has for the setting.
@@ -54,20 +55,6 @@ fn why_open(policy: &Policy) -> Option<&'static str> {
 }
 
 fn opened_port(before: &ServiceSpec, after: &ServiceSpec) -> Option<String> {
-    let is_opened = |new: &&PortConfig| {
-        let is_same = |old: &&PortConfig| old.protocol == new.protocol && old.target == new.target;
-        let mut earlier = before.ports.iter().filter(is_same).peekable();
-        earlier.peek().is_some() && earlier.all(|old| is_wider(new, old))
-    };
-
-    let port = after.ports.iter().find(is_opened)?;
+    let port = after.ports.iter().find(|port| loosened_port(&before.ports, port).is_some())?;
     Some(format!("more clients can reach port {}", port.published.unwrap_or(port.target)))
-}
-
-fn is_wider(new: &PortConfig, old: &PortConfig) -> bool {
-    let is_bound = |port: &PortConfig| port.host_ip.is_some_and(|net| net.prefix_len() > 0);
-    let was_allowed = |clients| old.allow.iter().any(|net| net.contains(clients));
-    let has_new_clients = new.allow.is_empty() || !new.allow.iter().all(was_allowed);
-
-    (is_bound(old) && !is_bound(new)) || (!old.allow.is_empty() && has_new_clients)
 }

@@ -11,7 +11,8 @@ use proto::model::{
 };
 use raft_store::{Object, Tables, Transaction};
 
-use super::{OPEN, SAVED, default_of, edit, is_within, network_id, routes, service_id};
+use super::{OPEN, SAVED, default_of, edit, network_id, routes, service_id};
+use crate::rules::protections::is_within;
 
 /// Saves the policies of `old` that its successor exceeds. After several changes, the tightest one stays.
 pub(super) fn save(tx: &mut Transaction, object: &Annotations, old: &PolicyLimit) {

@@ -1,4 +1,4 @@
-//! Keeps a stack's token from opening a site that an admin has closed with `allow`, `basic-auth` or `forward-auth`.
+//! Keeps a stack's token from opening a site that an admin has closed with `allow`, a login or a maintenance.
 //!
 //! A limit is stored under the name of a service, but applies to a location. So it compares who serves that location
 //! before and after a change, whichever services come, go or share it.
@@ -9,12 +9,21 @@ use proto::model::{AccessRole, Grant, Route, Service, Tls};
 use raft_store::{Change, Object, Transaction};
 
 use super::SAVED;
+use crate::rules::protections::Gate;
 use crate::rules::rights::refusal::needs_role;
 use crate::rules::routes::are_covered;
 
 /// The options that decide who gets in, with those that decide who the client is.
-const OPTIONS: [&str; 6] =
-    ["trust", "basic-auth", "forward-auth", "auth-header", "auth-keep-method", "allow"];
+const OPTIONS: [&str; 8] = [
+    "trust",
+    "basic-auth",
+    "forward-auth",
+    "auth-header",
+    "auth-keep-method",
+    "allow",
+    "maintenance",
+    "maintenance-allow",
+];
 
 /// A location at which a service would let in more than the limit does.
 pub(crate) struct Breach {
@@ -36,10 +45,22 @@ pub(super) fn follow(limit: &mut Vec<Route>, old: &[Route], new: &[Route]) {
     limit.retain(|route| at(old, route).is_none() || at(new, route).is_some());
 
     for route in new {
-        if at(old, route).is_none_or(|old| !(is_within(route, old) && is_within(old, route))) {
-            limit.retain(|known| !has_same_location(known, route));
-            limit.push(without_credentials(route));
+        let is_changed =
+            |gate: Gate| at(old, route).is_none_or(|old| !(gate.holds(route, old) && gate.holds(old, route)));
+        if !Gate::ALL.into_iter().any(is_changed) {
+            continue;
         }
+
+        // The options that the admin has left alone may be the token's own.
+        let known = route.served_by(limit).filter(|known| known.host == route.host);
+        let mut entry = Route { access: Default::default(), maintenance: None, ..without_credentials(route) };
+        for gate in Gate::ALL {
+            if let Some(source) = if is_changed(gate) { Some(route) } else { known } {
+                gate.copy(source, &mut entry);
+            }
+        }
+        limit.retain(|known| !has_same_location(known, route));
+        limit.push(entry);
     }
 
     // An open route matters only as an exception.
@@ -49,8 +70,9 @@ pub(super) fn follow(limit: &mut Vec<Route>, old: &[Route], new: &[Route]) {
 
 /// Ties the location to its list of users, since a list with another name would bring removed ones back.
 pub(super) fn pin_users(limit: &mut Vec<Route>, route: &Route) {
-    let access = at(limit, route).map(|known| known.access.clone()).unwrap_or_default();
-    let mut pinned = Route { access, ..without_credentials(route) };
+    let known = at(limit, route).map(|known| (known.access.clone(), known.maintenance.clone()));
+    let (access, maintenance) = known.unwrap_or_default();
+    let mut pinned = Route { access, maintenance, ..without_credentials(route) };
     pinned.access.basic_auth.clone_from(&route.access.basic_auth);
 
     limit.retain(|known| !has_same_location(known, route));
@@ -180,36 +202,18 @@ impl Breach {
     /// The route with the protections that it lacks.
     pub fn closed_route(self) -> Route {
         let Self { limit, mut route, .. } = self;
-        route.tls = limit.tls;
-        route.trusted = limit.trusted;
-        route.trusted_headers = limit.trusted_headers;
-        route.access.allowed = limit.access.allowed;
-        route.access.basic_auth = limit.access.basic_auth;
-        route.access.forward_auth = limit.access.forward_auth;
+        for gate in Gate::ALL {
+            if !gate.holds(&route, &limit) {
+                gate.copy(&limit, &mut route);
+            }
+        }
         route
     }
 }
 
 /// Returns whether `route` lets in nobody whom `limit` turns away.
 fn is_within(route: &Route, limit: &Route) -> bool {
-    let access = &route.access;
-    let limited = &limit.access;
-
-    let keeps_password = limited.basic_auth.is_none() || access.basic_auth == limited.basic_auth;
-    let keeps_server = limited.forward_auth.as_ref().is_none_or(|limit| {
-        access.forward_auth.as_ref().is_some_and(|auth| {
-            auth.url == limit.url
-                && auth.keeps_method == limit.keeps_method
-                && limit.headers.iter().all(|name| auth.headers.contains(name))
-        })
-    });
-    // A trusted address can claim to be any client.
-    let keeps_addresses = limited.allowed.is_empty()
-        || (!access.allowed.is_empty()
-            && are_covered(&access.allowed, &limited.allowed)
-            && are_covered(&route.trusted, &limit.trusted));
-
-    keeps_password && keeps_server && keeps_addresses && !exposes_login(route, limit)
+    Gate::ALL.into_iter().all(|gate| gate.holds(route, limit))
 }
 
 /// Returns whether passwords or sessions that `limit` encrypts would travel in the clear.
@@ -219,8 +223,7 @@ fn exposes_login(route: &Route, limit: &Route) -> bool {
 }
 
 fn is_closed(route: &Route) -> bool {
-    let access = &route.access;
-    access.basic_auth.is_some() || access.forward_auth.is_some() || !access.allowed.is_empty()
+    Gate::ALL.into_iter().any(|gate| gate.is_set(route))
 }
 
 fn at<'a>(routes: &'a [Route], place: &Route) -> Option<&'a Route> {

@@ -21,6 +21,7 @@ async fn stack_on(store: &Store, nodes: [u8; 2], state: RolloutState) -> Stack {
         is_forced: false,
         since: now,
         replicas: None,
+        ended_protections: Default::default(),
         failure: None,
     };
     let rollout = Rollout { steps: [(web.name().into(), step)].into(), ..Rollout::new(1, state, now) };
