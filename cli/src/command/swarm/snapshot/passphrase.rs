@@ -76,7 +76,14 @@ async fn try_each<T>(
     attempt: impl AsyncFn(String) -> Result<T>,
 ) -> Result<T> {
     match (Box::pin(attempt(first)).await, second) {
-        (Err(error), Some(second)) => Box::pin(attempt(second)).await.map_err(|_| error),
+        (Err(error), Some(second)) => Box::pin(attempt(second)).await.map_err(|later| {
+            // The second passphrase may be right, and the attempt may have failed for another reason.
+            if format!("{later:#}") == format!("{error:#}") {
+                error
+            } else {
+                anyhow!("{error:#}; with the other known passphrase: {later:#}")
+            }
+        }),
         (result, _) => result,
     }
 }
@@ -157,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_candidate_is_tried_and_the_first_error_is_kept() {
+    async fn each_candidate_is_tried_and_no_error_is_lost() {
         let open = async |right: &str| {
             let attempt = async |tried: String| -> Result<()> {
                 anyhow::ensure!(tried == right, "{tried} is wrong");
@@ -168,6 +175,7 @@ mod tests {
 
         open("first").await.unwrap();
         open("second").await.unwrap();
-        assert_eq!(open("other").await.unwrap_err().to_string(), "first is wrong");
+        let error = open("other").await.unwrap_err().to_string();
+        assert_eq!(error, "first is wrong; with the other known passphrase: second is wrong");
     }
 }
