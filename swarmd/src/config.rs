@@ -164,7 +164,7 @@ pub struct Options {
     default_address_pool: Vec<String>,
 
     /// Address of a cloud's metadata service, which tasks reach only with --allow-metadata; repeatable
-    /// [default: those of the common clouds]
+    /// [default: the addresses that common clouds use]
     #[arg(long, value_name = "IP")]
     #[serde(default)]
     metadata_addr: Vec<IpAddr>,

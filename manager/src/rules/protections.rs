@@ -29,7 +29,7 @@ pub(crate) enum Protection {
     Route(String, Gate),
 }
 
-/// What a new spec does to a protection, if it admits somebody who was turned away before.
+/// The ways in which a new spec can weaken a protection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loosening {
     Removed,

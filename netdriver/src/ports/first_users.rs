@@ -1,4 +1,4 @@
-//! Decides which programs may keep a published port: those of root, and those of a user who had the port first.
+//! Decides which programs may keep a published port. A program must run as root, or as a user who had the port first.
 //!
 //! The kernel does not say when a socket was bound. So a file beside the directory of namespaces lists the published
 //! ports, each with its users. It outlives the daemon, as the ports do.

@@ -157,7 +157,8 @@ async fn the_socket_of_a_port_keeps_programs_off_it_and_relays_between_families(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_port_obeys_the_hosts_firewall() {
     let (hosts, _switch) = hosts(2).await;
-    let (host, neighbour) = (&hosts[0], &hosts[1]);
+    let host = &hosts[0];
+    let neighbour = &hosts[1];
     let mut ports =
         ["0.0.0.0:8080", "[::]:8080", "192.168.77.1:8081"].map(|at| forward(Transport::Tcp, at)).to_vec();
     ports.push(forward(Transport::Udp, "0.0.0.0:8080"));

@@ -54,7 +54,7 @@ impl ClusterSpec {
     }
 }
 
-/// How the packets of overlay networks travel between nodes.
+/// The transport of overlay packets between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Underlay {
     Plain,

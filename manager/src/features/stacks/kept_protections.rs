@@ -124,7 +124,7 @@ fn stored_share<'a>(tx: &'a Transaction, owner: &ServiceSpec, route: &Route) -> 
     best.map(|(_, share)| share)
 }
 
-/// What the project has declared for the service, with the routes of all services. It looks back to the last successful
+/// Returns the service's spec in each revision, with the routes of all services. It looks back to the last successful
 /// revision, since a failed rollout may not have reached the service.
 fn declarations(tables: &Tables, stack: &Stack, wanted: &ServiceSpec) -> Vec<ServiceSpec> {
     let mut declarations = Vec::new();

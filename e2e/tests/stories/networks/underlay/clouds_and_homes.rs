@@ -62,7 +62,8 @@ fn a_swarm_works_between_machines_behind_nat() {
 #[test]
 fn a_public_address_needs_encryption_or_an_admins_choice() {
     let lab = started("a public address", 2);
-    let (h1, h2) = (lab.host(1), lab.host(2));
+    let h1 = lab.host(1);
+    let h2 = lab.host(2);
     lab.add_second_network();
     h2.sh("ip address add 203.0.113.2/24 dev eth1").ok();
     h1.sh("ip route add 203.0.113.0/24 dev eth1").ok();
