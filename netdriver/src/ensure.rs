@@ -9,6 +9,7 @@ pub(crate) mod data_path;
 mod device_filter;
 pub(crate) mod encryption_filter;
 pub(crate) mod firewall;
+mod firewalld;
 pub(crate) mod gateway;
 pub(crate) mod ip_forwarding;
 mod ipsec;

@@ -14,6 +14,7 @@ use super::filter_table::{BlockingFilter, Chain, FilterTable, Hook, Rule};
 /// The chains for exceptions. Docker and ufw leave the rules in them alone until they load their firewall again.
 const EXCEPTION_CHAINS: [&str; 3] = ["DOCKER-USER", "ufw-user-forward", "ufw6-user-forward"];
 const FIREWALLD: &str = "firewalld";
+pub const FIREWALLD_ZONE: &str = "swarmd";
 /// The chain in which firewalld decides on forwarded packets.
 pub const FIREWALLD_FORWARD_CHAIN: &str = "filter_FORWARD";
 
@@ -27,13 +28,22 @@ pub fn is_firewalld(table: &str) -> bool {
 }
 
 impl FilterTable {
-    /// Returns whether firewalld has to add the device to its zone `trusted`, or to remove it from there. If the operator
-    /// has put the device into another zone, it stays in that.
+    /// Returns whether firewalld has to add the device to the driver's zone, or to remove it from there. It stays in a zone
+    /// of the operator's choice, except in `trusted`, which opens all ports of the host.
     pub fn must_change_zone(&self, device: &str, is_wanted: bool) -> bool {
         let device = quoted(device);
         let mut rules = self.rules().filter(|rule| rule.words.contains(&device));
-        let is_trusting = |rule: &Rule| rule.words.iter().any(|word| word.ends_with("_trusted"));
-        is_firewalld(&self.name) && if is_wanted { rules.next().is_none() } else { rules.any(is_trusting) }
+        let leads_to = |zone, rule: &Rule| {
+            rule.words.iter().any(|word| word.strip_suffix(zone).is_some_and(|chain| chain.ends_with('_')))
+        };
+
+        if !is_firewalld(&self.name) {
+            false
+        } else if is_wanted {
+            rules.all(|rule| leads_to("trusted", rule))
+        } else {
+            rules.any(|rule| leads_to(FIREWALLD_ZONE, rule))
+        }
     }
 
     /// The script that lets the packets of `bridge` pass. The exceptions are the last rules that a packet reaches, after
@@ -131,14 +141,14 @@ impl FilterTable {
     }
 
     /// The rule that drops the packets of `bridge` in firewalld's table: the operator has put the bridge into a zone that does not
-    /// forward, or firewalld has refused to trust it.
+    /// forward, or firewalld has refused to move it.
     pub fn zone_obstacle(&self, bridge: &str) -> Option<BlockingFilter> {
         if !is_firewalld(&self.name) {
             return None;
         }
         let dropped =
             self.drops(Hook::Forward, &Packet { device: bridge, source: None, destination: None })?;
-        let remedy = firewall_cmd(&format!("--zone=trusted --change-interface={bridge}"));
+        let remedy = firewall_cmd(&format!("--zone={FIREWALLD_ZONE} --change-interface={bridge}"));
         Some(BlockingFilter { filter: self.locate(&dropped.rule, dropped.chain), remedy })
     }
 

@@ -6,23 +6,18 @@
 //! not keep tasks from running.
 
 use std::fs::File;
-use std::process::Command;
-use std::time::Duration;
 
+use super::firewalld::set_zone;
 use super::ip_forwarding::set_table;
 use crate::driver::docker_bridges;
 use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
 use crate::driver::forwarding::is_firewalld;
 use crate::family::Family;
 use crate::host::filters::Firewall;
-use crate::kernel::{netns, nft};
+use crate::kernel::nft;
 use crate::key::Netns;
 use crate::name;
 use crate::plan::{Action, Change};
-
-/// The time limit for `firewall-cmd`. It is above the 25 s of D-Bus, so that on a slow machine no second call begins while
-/// the first one still runs.
-const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Firewall {
     /// Adds the exceptions that are missing, or removes them if they are not `wanted`.
@@ -65,7 +60,7 @@ impl Firewall {
                 changes.extend(log_failure(table, wanted, result));
             }
             for bridge in bridges.iter().filter(|bridge| table.must_change_zone(bridge, wanted)) {
-                changes.extend(log_failure(table, wanted, change_trusted_zone(host, wanted, bridge).await));
+                changes.extend(log_failure(table, wanted, set_zone(host, bridge, wanted).await));
             }
             let mut obstacles = bridges.iter().filter_map(|bridge| table.obstacle(bridge));
             if wanted
@@ -108,7 +103,7 @@ async fn change_exceptions(
         let script = if wanted { table.add_exceptions(bridge) } else { table.remove_exceptions(bridge) };
         let result = match script {
             Some(script) => nft::run(host, script).await.map_err(|error| error.to_string()),
-            None if table.must_change_zone(bridge, wanted) => change_trusted_zone(host, wanted, bridge).await,
+            None if table.must_change_zone(bridge, wanted) => set_zone(host, bridge, wanted).await,
             None => continue,
         };
         changes.extend(log_failure(table, wanted, result));
@@ -124,15 +119,4 @@ fn log_failure(table: &FilterTable, wanted: bool, result: Result<(), String>) ->
         return None;
     }
     Some(Action::new(&Netns::Host, Change::SetExceptions { table, wanted }))
-}
-
-/// Adds the bridge to firewalld's zone whose packets are accepted, or removes it, until firewalld is loaded again.
-async fn change_trusted_zone(host: Option<&File>, wanted: bool, bridge: &str) -> Result<(), String> {
-    let change = format!("--{}-interface={bridge}", if wanted { "add" } else { "remove" });
-    let run = move || Command::new("firewall-cmd").args(["--zone=trusted", &change]).output();
-    let output = tokio::time::timeout(FIREWALLD_TIMEOUT, netns::run_in(host, run)).await;
-    let output = output.map_err(|_| "firewalld does not answer".to_owned())?;
-    let output = output.and_then(|output| output).map_err(|error| format!("firewall-cmd: {error}"))?;
-    let text = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() { Ok(()) } else { Err(text.lines().next().unwrap_or_default().to_owned()) }
 }

@@ -97,7 +97,8 @@ fn firewalld_keeps_a_device_in_the_zone_that_the_operator_has_chosen() {
     };
     let must_change = |table: FilterTable| [true, false].map(|wanted| table.must_change_zone(BRIDGE, wanted));
     assert_eq!(must_change(forward("inet", "firewalld", "accept", "")), [true, false]);
-    assert_eq!(must_change(zones("filter_FWD_trusted")), [false, true]);
+    assert_eq!(must_change(zones("filter_FWD_swarmd")), [false, true]);
+    assert_eq!(must_change(zones("filter_FWD_trusted")), [true, false]);
     assert_eq!(must_change(zones("filter_FWD_docker")), [false, false]);
     assert_eq!(must_change(forward("inet", "mine", "drop", "")), [false, false]);
     assert_eq!(zones("filter_FWD_docker").obstacle(BRIDGE), None);

@@ -13,7 +13,8 @@ pub struct Bridges<'a> {
 }
 
 impl<'a> Bridges<'a> {
-    pub fn create(lab: &'a Lab) -> Self {
+    /// `open_port` is the command that opens the container's port 8081 in the firewall.
+    pub fn create(lab: &'a Lab, open_port: &str) -> Self {
         let h1 = lab.host(1);
         // With this module, the firewall also sees the traffic within a bridge.
         h1.sh("modprobe br_netfilter
@@ -27,6 +28,10 @@ impl<'a> Bridges<'a> {
             neighbour: run_container(h1, "neighbour", "--network front"),
             on_other_bridge: run_container(h1, "stranger", "--network other"),
         };
+        wait_until("the server", || bridges.neighbour.get("server").succeeded());
+        assert!(lab.host(2).in_netns(|| connect((h1.addr(), 8081).into())).is_err());
+
+        h1.sh(open_port).ok();
         bridges.wait_working();
         bridges
     }
