@@ -16,10 +16,16 @@ use crate::input::text_file;
 use crate::output::warning::{note, warn};
 
 #[derive(Clone, Debug, Default, Args)]
-pub struct TrustFlags {
+pub struct KeyFlag {
     /// Public key of the release's maker, or its file, for a swarm that trusts no key yet
     #[arg(long, value_name = "KEY|FILE")]
     release_key: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct TrustFlags {
+    #[command(flatten)]
+    pub key: KeyFlag,
     /// Accept a release that has no signature
     #[arg(long)]
     pub allow_unsigned: bool,
@@ -44,7 +50,7 @@ impl TrustFlags {
             Some(client) => keys_of(client).await?,
             None => Vec::new(),
         };
-        let named = self.release_key.as_deref().map(read_key).transpose().context("--release-key")?;
+        let named = self.key.release_key.as_deref().map(read_key).transpose().context("--release-key")?;
         ensure!(
             of_swarm.is_empty() || named.as_ref().is_none_or(|key| of_swarm.contains(key)),
             "--release-key: the swarm trusts other keys: add this one with \"swarmctl swarm release-key add\""

@@ -1,19 +1,20 @@
 //! Verifies on the node itself that a key which the swarm trusts vouches for a package.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use proto::upgrade::File;
 use release::{INDEX, Index, Key, Signature};
 
-/// Returns the key that has signed the file's digest. `None` if the managers have accepted an unsigned release.
-pub fn signer(file: &File) -> Result<Option<Key>> {
-    let Some(proof) = &file.proof else { return Ok(None) };
+/// Returns the key that has signed the file's digest.
+pub fn signer(file: &File) -> Result<Key> {
+    let missing = "the managers have sent no signature: sign the release, and run \"swarmctl swarm release-key add KEY\"";
+    let proof = file.proof.as_ref().context(missing)?;
     let trusted = Vec::from_iter(proof.trusted_keys.iter().filter_map(|key| key.parse().ok()));
     let key = proof.signature.parse::<Signature>()?.verify(&proof.index, &trusted)?;
 
     let index: Index = proof.index.parse()?;
     let is_listed = index.file(&file.name).is_some_and(|listed| listed.digest.to_string() == file.sha256);
     ensure!(is_listed, "the signed {INDEX} does not list this copy of {}", file.name);
-    Ok(Some(key.clone()))
+    Ok(key.clone())
 }
 
 #[cfg(test)]
@@ -33,7 +34,7 @@ mod tests {
         let name = "swarmd-0.5.0-linux-amd64.deb".into();
         let file = File { name, sha256: Digest::of(package).to_string(), proof: Some(proof) };
 
-        signer(&file).map_or_else(|error| error.to_string(), |key| key.unwrap().to_string())
+        signer(&file).map_or_else(|error| error.to_string(), |key| key.to_string())
     }
 
     #[test]
@@ -41,5 +42,6 @@ mod tests {
         assert_eq!(verdict(&PACKAGE, KEY), KEY);
         assert!(verdict(&PACKAGE, OTHER_KEY).contains("not trusted"));
         assert!(verdict(b"changed", KEY).contains("does not list this copy"));
+        assert!(signer(&File::default()).unwrap_err().to_string().contains("no signature"));
     }
 }

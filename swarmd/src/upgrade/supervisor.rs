@@ -139,9 +139,8 @@ impl Supervisor {
 
     /// The install script expects this key of the next release.
     fn remember_key(&self) -> Result<()> {
-        let Some(key) = self.job.package.as_ref().map(proof::signer).transpose()?.flatten() else {
-            return Ok(());
-        };
+        let Some(package) = &self.job.package else { return Ok(()) };
+        let key = proof::signer(package)?;
         files::write(&package::prefix(self.format).join(INSTALLED_KEY), format!("{key}\n").as_bytes())
     }
 

@@ -118,6 +118,10 @@ impl Workspace {
     /// Fails unless the received package is `expected`, has the signature that it needs, and is on disk.
     pub fn check_package(&self, expected: &upgrade::File) -> Result<()> {
         proof::signer(expected)?;
+        self.check_content(expected)
+    }
+
+    fn check_content(&self, expected: &upgrade::File) -> Result<()> {
         let is_intact = files::sha256(&self.package()) == expected.sha256;
         ensure!(is_intact, "its copy of {} does not match the checksum", expected.name);
         Ok(File::open(self.package())?.sync_all()?)
@@ -150,12 +154,13 @@ mod tests {
 
         write(0, "an earlier package").unwrap();
         write(0, "ab").unwrap();
-        assert!(workspace.check_package(&expected).is_err());
+        assert!(workspace.check_content(&expected).is_err());
 
         write(2, "cd").unwrap();
         write(2, "cd").unwrap();
         assert!(write(MAX_PACKAGE_BYTES, "e").is_err());
-        workspace.check_package(&expected).unwrap();
+        workspace.check_content(&expected).unwrap();
+        assert!(workspace.check_package(&expected).is_err(), "it has no proof");
         assert_eq!(workspace.read_piece(1).unwrap(), b"bcd");
     }
 

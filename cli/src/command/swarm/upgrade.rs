@@ -17,7 +17,7 @@ use self::backup::Backup;
 use crate::client::{Answer as _, Client};
 use crate::input::{confirm, text_file};
 use crate::output::warning::{note, warn};
-use crate::trust::TrustFlags;
+use crate::trust::{KeyFlag, TrustFlags};
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub struct Upgrade {
     #[command(flatten)]
     backup: Backup,
     #[command(flatten)]
-    trust: TrustFlags,
+    key: KeyFlag,
     /// Show the state of the last upgrade
     #[arg(long, conflicts_with_all = START_ARGUMENTS, conflicts_with = "cancel")]
     status: bool,
@@ -49,8 +49,8 @@ pub struct Upgrade {
     folder: Option<PathBuf>,
 }
 
-const START_ARGUMENTS: [&str; 8] =
-    ["folder", "dry_run", "timeout", "monitor", "backup", "passphrase_file", "release_key", "allow_unsigned"];
+const START_ARGUMENTS: [&str; 7] =
+    ["folder", "dry_run", "timeout", "monitor", "backup", "passphrase_file", "release_key"];
 
 impl Upgrade {
     pub async fn run(self, client: &Client) -> Result<()> {
@@ -65,8 +65,6 @@ impl Upgrade {
         let folder = Folder::open(folder, text_file::decode)?;
         let version = folder.index().version();
         let index = folder.index_text().to_owned();
-        let signature = folder.signature().map(Signature::to_string).unwrap_or_default();
-        let allow_unsigned = self.trust.allow_unsigned;
 
         self.check_role(client, &index).await?;
         let is_running =
@@ -76,8 +74,15 @@ impl Upgrade {
             return if self.dry_run { Ok(()) } else { follow::until_complete(client).await };
         }
 
-        let mut verdict = self.trust.verify(&folder, Some(client)).await?;
-        let request = PlanRequest { index: index.clone(), signature: signature.clone(), allow_unsigned };
+        let Some(signature) = folder.signature().map(Signature::to_string) else {
+            anyhow::bail!(
+                "the release is not signed, so the nodes would refuse it: get a signed one, or check it and sign it in a \
+                 checkout with \"make sign RELEASE=FOLDER\""
+            );
+        };
+        let trust = TrustFlags { key: self.key.clone(), allow_unsigned: false };
+        let mut verdict = trust.verify(&folder, Some(client)).await?;
+        let request = PlanRequest { index: index.clone(), signature: signature.clone() };
         let plan = client.upgrades().plan(request).await.answer()?;
         follow::print_steps(&plan.steps)?;
         plan.warnings.iter().for_each(warn);
@@ -103,7 +108,7 @@ impl Upgrade {
         let _ = verdict.remember(client).await;
 
         let timing = Some(Timing { timeout_seconds: self.timeout, monitor_seconds: self.monitor });
-        client.upgrades().start(StartRequest { index, timing, signature, allow_unsigned }).await.answer()?;
+        client.upgrades().start(StartRequest { index, timing, signature }).await.answer()?;
         note("The managers stage the packages, and continue even if this command ends.");
         follow::until_complete(client).await?;
         verdict.remember_or_warn(client).await;

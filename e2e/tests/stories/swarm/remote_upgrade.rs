@@ -102,11 +102,11 @@ fn only_the_makers_newer_releases_are_accepted(lab: &Lab) {
     let change = "truncate --size +1 *.rpm";
     upgrade_after(change).fails("is damaged or was changed");
     upgrade_after(&format!("{change}; sha256sum swarmd-* >SHA256SUMS")).fails("does not match its signature");
-    upgrade_after("rm SHA256SUMS.minisig").fails("--allow-unsigned");
+    upgrade_after("rm SHA256SUMS.minisig").fails("is not signed");
     laptop(lab, "laptop swarm upgrade --yes 0.4.0").fails("to downgrade");
 
     lab.sign(&lab.folder().join("forged"), "stranger");
-    laptop(lab, "laptop swarm upgrade --yes --allow-unsigned forged").fails("which is not trusted");
+    laptop(lab, "laptop swarm upgrade --yes forged").fails("which is not trusted");
     laptop(lab, "laptop swarm release-key add forged/minisign.pub; laptop swarm upgrade --dry-run forged")
         .prints("to upgrade");
     laptop(lab, "laptop swarm release-key rm forged/minisign.pub; laptop swarm upgrade --dry-run forged")

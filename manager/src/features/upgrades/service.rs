@@ -51,8 +51,8 @@ impl Upgrades {
 #[compile_once::async_trait]
 impl upgrades_server::Upgrades for Upgrades {
     async fn plan(&self, request: Request<PlanRequest>) -> Result<Response<PlanResponse>, Status> {
-        let PlanRequest { index, signature, allow_unsigned } = request.get_ref();
-        trust::check(&self.store.view(), index, signature, *allow_unsigned)?;
+        let PlanRequest { index, signature } = request.get_ref();
+        trust::check(&self.store.view(), index, signature)?;
         Ok(Response::new(self.plan_for(&parse(index)?).await?))
     }
 
@@ -78,7 +78,7 @@ impl upgrades_server::Upgrades for Upgrades {
 
     async fn start(&self, request: Request<StartRequest>) -> Result<Response<Empty>, Status> {
         let actor = caller::actor(&request);
-        let StartRequest { index: index_text, timing, signature, allow_unsigned } = request.get_ref();
+        let StartRequest { index: index_text, timing, signature } = request.get_ref();
         let index = parse(index_text)?;
         let timing = check_timing(timing.unwrap_or_default())?;
         let upgrade = new_upgrade(&index, index_text, timing, self.plan_for(&index).await?)?;
@@ -86,7 +86,7 @@ impl upgrades_server::Upgrades for Upgrades {
         let started = self.store.update(&actor, |tx| {
             capabilities::check(tx, Capability::Upgrades)?;
             check_idle(tx)?;
-            let signature = trust::check(tx, index_text, signature, *allow_unsigned)?;
+            let signature = trust::check(tx, index_text, signature)?;
 
             if let Some(last) = tx.upgrade().cloned() {
                 tx.remove(&last.id);

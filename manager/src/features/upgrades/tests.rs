@@ -109,9 +109,9 @@ fn admitted<T>(message: T) -> Request<T> {
     request
 }
 
-fn start_request(index: &str, signature: &str, allow_unsigned: bool) -> Request<StartRequest> {
+fn start_request(index: &str, signature: &str) -> Request<StartRequest> {
     let timing = Some(Timing { timeout_seconds: 60, monitor_seconds: 1 });
-    admitted(StartRequest { index: index.into(), timing, signature: signature.into(), allow_unsigned })
+    admitted(StartRequest { index: index.into(), timing, signature: signature.into() })
 }
 
 impl Swarm {
@@ -148,7 +148,7 @@ impl Swarm {
     }
 
     async fn plan(&self) -> Result<PlanResponse, Status> {
-        let request = PlanRequest { index: INDEX.into(), signature: SIGNATURE.into(), allow_unsigned: false };
+        let request = PlanRequest { index: INDEX.into(), signature: SIGNATURE.into() };
         Ok(self.api.plan(Request::new(request)).await?.into_inner())
     }
 
@@ -172,7 +172,7 @@ impl Swarm {
                 .unwrap();
         }
 
-        self.api.start(start_request(INDEX, SIGNATURE, false)).await.unwrap();
+        self.api.start(start_request(INDEX, SIGNATURE)).await.unwrap();
         sources.len()
     }
 
@@ -330,19 +330,17 @@ async fn a_swarm_with_keys_starts_only_what_one_of_them_has_signed() {
 
     swarm.add_key(OTHER_KEY).await.unwrap();
     assert!(swarm.plan().await.unwrap_err().message().contains("release-key add"));
-    assert!(refusal(start_request(INDEX, SIGNATURE, true)).await.contains("not trusted"));
+    assert!(refusal(start_request(INDEX, SIGNATURE)).await.contains("not trusted"));
 
     swarm.add_key(KEY).await.unwrap();
     let changed = format!("{INDEX}{}  install.sh\n", Digest::of(b""));
-    assert!(refusal(start_request(&changed, SIGNATURE, true)).await.contains("it was changed"));
-    assert!(refusal(start_request(INDEX, "", false)).await.contains("--allow-unsigned"));
+    assert!(refusal(start_request(&changed, SIGNATURE)).await.contains("it was changed"));
+    assert!(refusal(start_request(INDEX, "")).await.contains("no signature"));
     assert!(swarm.store.view().upgrade().is_none());
 
     swarm.start().await;
     assert_eq!(swarm.lead(1).await.state, State::Complete);
     swarm.change(3, |machine| assert_eq!(machine.trusted_keys, [OTHER_KEY, KEY]));
-
-    swarm.api.start(start_request(INDEX, "", true)).await.unwrap();
 }
 
 #[tokio::test]

@@ -68,21 +68,16 @@ fn store(tx: &mut Transaction, keys: &[Key]) {
     }
 }
 
-/// Returns the signature that the nodes must verify too. It is empty if there is none, or no key to verify it with.
-pub(super) fn check(
-    view: &Tables,
-    index: &str,
-    signature: &str,
-    allow_unsigned: bool,
-) -> Result<String, Error> {
-    let keys = parsed_keys(view);
-    if keys.is_empty() || (signature.is_empty() && allow_unsigned) {
-        return Ok(String::new());
-    }
+/// Returns the signature that the nodes must verify too. It is empty if the swarm has no key to verify it with yet.
+pub(super) fn check(view: &Tables, index: &str, signature: &str) -> Result<String, Error> {
     if signature.is_empty() {
-        let reason = "the swarm trusts only signed releases, but got no signature: use a signed release and \
-                      swarmctl 0.5 or later, or add --allow-unsigned";
+        let reason = "nodes install only signed releases, but there is no signature: use a signed release and swarmctl 0.5 \
+                      or later";
         return Err(Error::Precondition(reason.into()));
+    }
+    let keys = parsed_keys(view);
+    if keys.is_empty() {
+        return Ok(String::new());
     }
 
     let verified = signature.parse::<Signature>().and_then(|signature| signature.verify(index, &keys));
