@@ -16,7 +16,7 @@ use proto::model::{PortConfig, Protocol, Route, Service, ServiceSpec};
 use raft_store::Tables;
 
 pub(crate) use self::gate::Gate;
-pub(crate) use self::rules::{is_within, loosened_port};
+pub(crate) use self::rules::{is_same_port, is_within, loosened_port};
 
 /// A setting that decides who can reach a service, or what it can reach. Its text is its name in a stored rollout.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ pub(crate) fn keep(
     }
     for port in &mut next.ports {
         if let Some((old, loosening)) = loosened_port(&present.ports, port)
-            && stays(Protection::Port(port.target, port.protocol), Some(loosening))
+            && stays(Protection::Port(old.target, old.protocol), Some(loosening))
         {
             copy_clients(old, port);
         }
@@ -168,10 +168,13 @@ impl Protection {
             Self::AllowFrom => spec.inbound.clone_from(&source.inbound),
             Self::AllowEgress => Arc::make_mut(&mut spec.task).egress.clone_from(&source.task.egress),
             Self::Port(target, protocol) => {
-                let is_same = |port: &PortConfig| (port.target, port.protocol) == (*target, *protocol);
-                let sources = source.ports.iter().filter(|port| is_same(port));
-                for (from, to) in sources.zip(spec.ports.iter_mut().filter(|port| is_same(port))) {
-                    copy_clients(from, to);
+                for port in
+                    spec.ports.iter_mut().filter(|it| (it.target, it.protocol) == (*target, *protocol))
+                {
+                    let same = source.ports.iter().filter(|from| is_same_port(from, port));
+                    if let Some(from) = same.max_by_key(|from| from.published == port.published) {
+                        copy_clients(from, port);
+                    }
                 }
             }
             Self::Route(location, gate) => {
@@ -187,20 +190,27 @@ impl Protection {
 
     /// Says that `service` keeps this protection, and how to end it.
     pub fn note(&self, service: &str) -> String {
-        let flags = match self {
-            Self::AllowFrom => "--allow-from-rm RULE",
-            Self::AllowEgress => "--allow-egress-rm RULE",
-            Self::Port(..) => "--publish-add PORT",
+        let remedy = self.remedy(service);
+        match self {
             Self::Route(location, Gate::Maintenance) => {
-                return format!(
-                    "{location} stays in maintenance: \"swarmctl route maintenance off '{location}'\" ends it"
-                );
+                format!("{location} stays in maintenance: {remedy} ends it")
             }
-            Self::Route(..) => "--route-add ROUTE",
-        };
-        format!(
-            "service {service} keeps a protection ({self}): \"swarmctl service update {flags} {service}\" ends it"
-        )
+            _ => format!("service {service} keeps a protection ({self}): {remedy} ends it"),
+        }
+    }
+
+    /// The command that ends it.
+    pub fn remedy(&self, service: &str) -> String {
+        let update = |flags| format!("\"swarmctl service update {flags} {service}\"");
+        match self {
+            Self::AllowFrom => update("--allow-from-rm RULE") + " for each rule",
+            Self::AllowEgress => update("--allow-egress-rm RULE") + " for each rule",
+            Self::Port(..) => update("--publish-add PORT") + " without allow=",
+            Self::Route(location, Gate::Maintenance) => {
+                format!("\"swarmctl route maintenance off '{location}'\"")
+            }
+            Self::Route(_, gate) => format!("{} without {}=", update("--route-add ROUTE"), gate.name()),
+        }
     }
 }
 

@@ -187,6 +187,42 @@ async fn a_protection_that_was_set_by_hand_outlasts_deploys_and_rollbacks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nothing_that_was_protected_by_hand_is_dropped_or_renamed() {
+    for (closed, open) in &PROTECTIONS[..5] {
+        let world = World::with_nodes(0).await;
+        deploy(&world, &shop(*open)).await;
+        by_hand(&world, *closed).await;
+
+        let mut renamed = shop(*open);
+        let spec = &mut renamed.services[0].spec;
+        spec.annotations.name = "shop_store".into();
+        spec.routes.iter_mut().for_each(|route| route.host = "typo:80".parse::<Route>().unwrap().host);
+
+        let pruning = Options { prune: true, ..Options::default() };
+        let mut trial = Transaction::trial_on(world.store.view(), world.now());
+        let refusal =
+            stacks::deploy(&mut trial, "shop", &renamed, &[], pruning, &Default::default()).unwrap_err();
+        assert!(refusal.to_string().contains("a protection that was set by hand"), "{refusal}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_port_keeps_its_clients_with_another_target() {
+    let (closed, open) = PROTECTIONS[2];
+    let world = World::with_nodes(0).await;
+    deploy(&world, &shop(open)).await;
+    by_hand(&world, closed).await;
+
+    let mut retargeted = shop(open);
+    retargeted.services[0].spec.ports[0].target = 81;
+    deploy(&world, &retargeted).await;
+    roll_back(&world, Some(failure())).await;
+    finish(&world).await;
+
+    assert_protected_as(&world, closed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_protection_of_the_project_outlasts_a_rollback_and_ends_with_its_line() {
     for (closed, open) in PROTECTIONS {
         let world = World::with_nodes(0).await;

@@ -6,12 +6,13 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::model::{Policy, RolloutState, Route, ServiceSpec, Stack, StackService, Step};
+use proto::model::{Policy, RolloutState, Route, Service, ServiceSpec, Stack, StackService, Step};
 use raft_store::{Tables, Transaction};
 
 use super::history;
 use super::kind::Kind;
-use crate::rules::protections::{self, Loosening, Protection};
+use crate::error::Error;
+use crate::rules::protections::{self, Loosening, Protection, is_same_port};
 
 #[derive(Default)]
 pub(super) struct Decision {
@@ -51,6 +52,47 @@ pub(super) fn decide(tx: &Transaction, stack: &Stack, kind: Kind, wanted: &Servi
     let kept = kept.iter().filter(|protection| !ended.contains(&protection.to_string()));
     let notes = kept.map(|protection| protection.note(&wanted.annotations.name)).collect();
     Decision { ended, notes }
+}
+
+/// Refuses to remove a declared service, route or port that has been protected by hand. It would be open when a rollback
+/// or a later deploy brings it back, or at once under a new name. `after` is the store at the end of the rollout.
+pub(super) fn check_removals(after: &Transaction, stack: &Stack, kind: Kind) -> Result<(), Error> {
+    if kind == Kind::AutomaticRollback {
+        return Ok(());
+    }
+
+    let before = after.base();
+    for service in before.services().iter().filter(|it| it.member_of() == Some(stack.id.as_str())) {
+        let declared = declarations(before, stack, &service.spec);
+        let mut beyond = declared.iter().map(|spec| protections::loosened(before, &service.spec, spec));
+        let first = beyond.next().unwrap_or_default();
+        let manual = beyond.fold(first, |common, other| &common & &other);
+
+        let name = service.name();
+        if let Some(lost) = manual.iter().find(|protection| !has_subject(after, service, protection)) {
+            return Err(Error::Precondition(format!(
+                "service {name} has a protection that was set by hand ({lost}), and this would remove what it protects: \
+                 first deploy a stack file that has the protection, or end it with {}",
+                lost.remedy(name)
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn has_subject(tables: &Tables, service: &Service, protection: &Protection) -> bool {
+    let successor = tables.services().by_name(service.name());
+    match protection {
+        Protection::AllowFrom | Protection::AllowEgress => successor.is_some(),
+        Protection::Port(target, protocol) => {
+            let mut own =
+                service.spec.ports.iter().filter(|it| (it.target, it.protocol) == (*target, *protocol));
+            own.any(|old| successor.is_some_and(|it| it.spec.ports.iter().any(|new| is_same_port(old, new))))
+        }
+        Protection::Route(location, _) => {
+            tables.routes().at(location).any(|(_, route)| route.redirect.is_none())
+        }
+    }
 }
 
 /// Returns the service with the protections that its step does not end.

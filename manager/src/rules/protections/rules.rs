@@ -9,16 +9,21 @@ pub(super) fn loosening(old: &Policy, new: &Policy) -> Option<Loosening> {
     (!old.is_audit && !is_within(new, old)).then(|| Loosening::of(new.is_set(), is_within(old, new)))
 }
 
-/// Returns an `earlier` port with the same target, if `port` admits more clients than each of those.
+/// Returns an `earlier` port with the same target or number, if `port` admits more clients than each of those.
 pub(crate) fn loosened_port<'a>(
     earlier: &'a [PortConfig],
     port: &PortConfig,
 ) -> Option<(&'a PortConfig, Loosening)> {
-    let same = || earlier.iter().filter(|old| old.protocol == port.protocol && old.target == port.target);
+    let same = || earlier.iter().filter(|old| is_same_port(old, port));
     let old = same().find(|old| old.published == port.published).or_else(|| same().next())?;
 
     let is_set = !port.allow.is_empty() || is_bound(port);
     same().all(|old| is_wider(port, old)).then(|| (old, Loosening::of(is_set, !is_wider(old, port))))
+}
+
+pub(crate) fn is_same_port(one: &PortConfig, other: &PortConfig) -> bool {
+    one.protocol == other.protocol
+        && (one.target == other.target || (one.published.is_some() && one.published == other.published))
 }
 
 fn is_wider(new: &PortConfig, old: &PortConfig) -> bool {

@@ -129,11 +129,11 @@ async fn no_other_service_of_the_site_takes_a_closed_route_over() {
         change(&swarm, &swarm.local(), &format!("{own},allow=10.0.0.0/8")).await.unwrap();
 
         let pruning = stack::DeployStackRequest { prune: true, ..project(&[&other(others)]) };
+        send(&token, pruning).await.unwrap_err();
         if is_refused {
             assert_refused(change(&swarm, &token, "").await, LIMITED);
-            assert_refused(send(&token, pruning).await, LIMITED);
         } else {
-            send(&token, pruning).await.unwrap();
+            change(&swarm, &token, "").await.unwrap();
         }
         swarm.stop().await;
     }

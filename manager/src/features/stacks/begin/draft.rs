@@ -24,8 +24,8 @@ use crate::features::stacks::obsolete::{self, Names};
 use crate::features::stacks::trial::{Trial, change};
 use crate::features::stacks::volumes::{self, Premises};
 use crate::features::stacks::{
-    compare, data_step, default_policies, history, legacy, one_node, preflight, replaced_data, resources,
-    scratch, storage,
+    compare, data_step, default_policies, history, kept_protections, legacy, one_node, preflight,
+    replaced_data, resources, scratch, storage,
 };
 use crate::rules::capabilities;
 use crate::rules::edit::data_guard::Command;
@@ -123,6 +123,7 @@ impl Draft {
         if kind == Kind::Deploy {
             preflight::check(trial.tables(), &mut placement, &target.spec, &findings.steps)?;
         }
+        kept_protections::check_removals(trial.tables(), &stack, kind)?;
         rollout.steps = findings.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
