@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use e2e::{Lab, NameServer, TIMEOUT, TaskProcess};
+use e2e::{Host, Lab, NameServer, TIMEOUT, TaskProcess};
 
 use super::tasks::{
     addresses, create, create_replicas, replace_tasks, scale, virtual_addresses, wait_ping, wait_resolves,
@@ -70,6 +70,46 @@ pub fn tasks_resolve_all_names_of_each_other_across_hosts(lab: &Lab) {
 
     h1.sh("swarmctl service rm dns-web").ok();
     client.wait_lookup("the name to go", TIMEOUT, "dns-web.", |answer| answer.code == NO_SUCH_NAME);
+}
+
+/// The column for DNS of the table in `SECURITY.md`.
+#[test]
+fn only_the_members_of_a_network_resolve_its_names() {
+    let lab = Lab::swarm("closed names", 1, 1);
+    let h1 = lab.host(1);
+    h1.sh("swarmctl network create --driver overlay --attachable --subnet 10.2.1.0/24 plain
+           swarmctl network create --driver overlay --attachable --internal --subnet 10.2.2.0/24 internal
+           swarmctl network create --driver overlay --attachable --opt multicast --subnet 10.2.3.0/24 multicast
+           swarmctl network create --driver overlay --attachable --subnet 10.3.0.0/24 other")
+        .ok();
+    let target = create(&lab, "db", "h1", "--network plain --network internal --network multicast");
+
+    // No query leaves the host, since nothing listens at the upstream address.
+    let ask = "sh -c 'for name in db. tasks.db. db.plain.; do timeout 1 nslookup -type=a $name 127.0.0.11; done; true'";
+    let resolves = |host: &Host, network: &str| {
+        host.sh(&format!("docker run --rm --dns 127.0.0.1 --network {network} $IMG {ask}"))
+            .ok()
+            .contains("10.2.")
+    };
+    for network in ["plain", "internal", "multicast"] {
+        wait_until("a member to resolve the names", || resolves(h1, network));
+    }
+
+    for host in lab.hosts() {
+        host.sh("docker network create own; docker network create --internal closed
+                 docker network create --driver macvlan --opt parent=eth0 --subnet 192.168.77.0/24 \
+                     --ip-range 192.168.77.240/29 lan")
+            .ok();
+        for network in ["other", "bridge", "own", "closed", "lan", "host"] {
+            assert!(!resolves(host, network), "{network} on {}", host.name());
+        }
+        // So neither a user of the node nor a stranger has a server to ask.
+        assert_eq!(host.sh("ss -Hltun sport = :53").ok(), "");
+    }
+
+    let sockets =
+        target.net("ss", &["-Hltun", "not", "src", "127.0.0.0/8", "and", "not", "sport", "=", ":80"]);
+    assert_eq!(sockets.ok(), "", "a task's name server listens on its loopback device only");
 }
 
 #[test]
