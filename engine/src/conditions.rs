@@ -106,11 +106,14 @@ impl Conditions {
         tokio::join!(self.monitor_disk(data_root), self.monitor_kernel()).0
     }
 
-    /// `are_silent` tells whether this node has subtracted tasks that the managers consider ready.
-    pub async fn monitor_backends<F: Future<Output = bool>>(&self, are_silent: impl Fn() -> F) -> Infallible {
+    /// Monitors a condition that another part of the node can test.
+    pub async fn monitor_check<F: Future<Output = bool>>(
+        &self,
+        condition: NodeCondition,
+        is_failing: impl Fn() -> F,
+    ) -> Infallible {
         loop {
-            let reading = if are_silent().await { Reading::Failed } else { Reading::Passed };
-            self.observe(NodeCondition::SilentBackends, reading);
+            self.observe(condition, if is_failing().await { Reading::Failed } else { Reading::Passed });
             sleep(CHECK_INTERVAL).await;
         }
     }

@@ -10,6 +10,7 @@ mod process;
 mod records;
 mod state;
 mod streams;
+mod token_execs;
 mod top;
 
 use std::io;
@@ -25,6 +26,7 @@ pub use extract::ExtractOptions;
 pub use files::{Download, PathStat};
 pub use state::{Exec, ExecState};
 pub use streams::Streams;
+pub use token_execs::TokenExecs;
 pub use top::ProcessTable;
 
 use super::events::{ContainerEvents, Events};
@@ -78,11 +80,13 @@ pub struct Processes {
     events: Events,
     execs: Arc<Mutex<ExecRecords>>,
     tasks: Arc<Mutex<JoinSet<()>>>,
+    pub(crate) of_tokens: TokenExecs,
 }
 
 impl Processes {
     pub fn new(runtime: Arc<Containerd>, events: Events) -> Self {
-        Self { runtime, events, execs: Arc::default(), tasks: Arc::default() }
+        let of_tokens = TokenExecs::new(runtime.exec_root().join("token-execs"));
+        Self { runtime, events, execs: Arc::default(), tasks: Arc::default(), of_tokens }
     }
 
     /// Ends the attaches that wait for the start of a container, and forgets its execs. Output that is under way arrives.

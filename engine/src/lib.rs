@@ -72,7 +72,7 @@ use container::standalone::{Parts, UserContainers};
 use copies::Copies;
 use disk::Disk;
 use events::Events;
-use exec::Processes;
+use exec::{Processes, TokenExecs};
 use image::{Builder, Images};
 use logs::Logs;
 use network::Networks;
@@ -118,6 +118,7 @@ pub struct Handles {
     pub disk: Option<Disk>,
     /// `None` if the runtime has no volumes.
     pub copies: Option<Copies>,
+    pub token_execs: TokenExecs,
 }
 
 impl Engine {
@@ -155,6 +156,7 @@ impl Engine {
         let containers = UserContainers::open(parts, data_root).await?;
         let services = for_tasks.services.clone();
         let disk = Disk::new(volumes.clone(), Some(containers.clone()), Some(images.clone()), services);
+        let token_execs = exec.of_tokens.clone();
         Ok(Self {
             containers,
             builder: Builder::open(images.clone(), buildkit_host, data_root).await,
@@ -165,9 +167,15 @@ impl Engine {
             networks,
             exec,
             events,
-            for_tasks: Handles { disk: Some(disk), copies: Some(copies), ..for_tasks },
+            for_tasks: Handles { disk: Some(disk), copies: Some(copies), token_execs, ..for_tasks },
             runtime,
         })
+    }
+
+    /// Reports as a condition of the node that containers lack their AppArmor profile.
+    pub async fn monitor_apparmor(&self) -> std::convert::Infallible {
+        let is_failing = || self.runtime.lacks_apparmor_profile();
+        self.for_tasks.conditions.monitor_check(proto::model::NodeCondition::AppArmorFailed, is_failing).await
     }
 
     pub fn runtime_info(&self) -> RuntimeInfo {
@@ -200,6 +208,7 @@ impl Handles {
             conditions: Conditions::default(),
             disk: None,
             copies: None,
+            token_execs: TokenExecs::default(),
         }
     }
 }

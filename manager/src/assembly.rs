@@ -274,7 +274,8 @@ impl Builder<'_> {
         let control = control.with_nodes(surveyor.clone(), self.copies.clone());
         let upgrades =
             Upgrades { store: store.clone(), link: Link(tunnels.clone()), audit: self.audit.clone() };
-        let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
+        let requests =
+            NodeRequests { store: store.clone(), sessions, registry, tunnels, audit: self.audit.clone() };
         self.routes
             .add_service(KeysServer::new(control.clone()))
             .add_service(CertificatesServer::new(control.clone()))

@@ -6,7 +6,7 @@
 //! | `rights` | which settings a token may use |
 //! | `edit` | whether a spec fits the other objects, and writes it within the caller's transaction |
 //! | `protections` | which logins and rules a deploy or a rollback must keep |
-//! | `addresses`, `published_ports`, `routes` | which addresses, ports and host names are free |
+//! | `addresses`, `stale_addresses`, `published_ports`, `routes` | which addresses, ports and host names are free |
 //! | [`validate`] | whether a spec is valid by itself |
 //! | [`tasks`] | how slots, restarts, jobs and updates proceed |
 //! | `placement` | which nodes suit a task |
@@ -29,6 +29,7 @@ pub(crate) mod published_ports;
 pub(crate) mod rights;
 pub(crate) mod routes;
 pub(crate) mod source_secrets;
+pub(crate) mod stale_addresses;
 pub mod tasks;
 pub(crate) mod timeline;
 pub mod validate;

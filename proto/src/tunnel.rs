@@ -18,6 +18,10 @@ use crate::requests::Chunk;
 use crate::requests::node_requests_client::NodeRequestsClient;
 
 pub const MAX_CHUNK_BYTES: usize = 64 << 10;
+/// The HTTP header in which a manager names the access token that has sent a tunnel's request.
+pub const TOKEN_HEADER: &str = "swarm-token-id";
+/// The number of ids in one call of `FindRevoked`.
+pub const MAX_CHECKED_TOKENS: usize = 256;
 /// Names, in the metadata of `Open`, the id of the task or node that the client wants to reach. It grants
 /// nothing: the audit log shows it if the call is refused before its request is read.
 pub const SUBJECT: &str = "swarm-tunnel-subject";

@@ -287,6 +287,7 @@ fn spawn_maintenance(
     stop: &CancellationToken,
 ) {
     tasks.spawn(monitor_backends(engine.clone(), membership.clone(), stop.clone()));
+    tasks.spawn(monitor_apparmor(engine.clone(), stop.clone()));
     tasks.spawn(monitor(engine.for_tasks.conditions.clone(), settings.data_root.clone(), stop.clone()));
     if settings.auto_prune == Switch::On {
         tasks.spawn(auto_prune(engine.clone(), settings.data_root.clone(), stop.clone()));
@@ -300,6 +301,10 @@ async fn monitor(conditions: Conditions, data_root: PathBuf, stop: CancellationT
     stop.run_until_cancelled(Box::pin(conditions.monitor(&data_root))).await;
 }
 
+async fn monitor_apparmor(engine: Engine, stop: CancellationToken) {
+    stop.run_until_cancelled(Box::pin(engine.monitor_apparmor())).await;
+}
+
 /// Without a manager, silent tasks are expected, and the condition would only linger after its return.
 async fn monitor_backends(engine: Engine, membership: Membership, stop: CancellationToken) {
     let Handles { conditions, networks, .. } = &engine.for_tasks;
@@ -307,7 +312,10 @@ async fn monitor_backends(engine: Engine, membership: Membership, stop: Cancella
         let subtractions = networks.subtractions().await;
         subtractions.iter().any(|it| it.cause != Cause::Withdrawn) && membership.status().has_manager
     };
-    stop.run_until_cancelled(conditions.monitor_backends(are_silent)).await;
+    stop.run_until_cancelled(
+        conditions.monitor_check(proto::model::NodeCondition::SilentBackends, are_silent),
+    )
+    .await;
 }
 
 async fn auto_prune(engine: Engine, data_root: PathBuf, stop: CancellationToken) {

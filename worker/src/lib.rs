@@ -278,6 +278,7 @@ impl Worker {
             containers: config.engine.containers.clone(),
             services,
             conditions: config.engine.conditions.clone(),
+            token_execs: config.engine.token_execs.clone(),
             disk: config.engine.disk.clone(),
             node,
             tunnel_address: TunnelAddressMonitor::new(

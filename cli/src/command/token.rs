@@ -151,7 +151,7 @@ pub async fn warn_after_restore(client: &Client) {
     let names = suspended_names(&list(client).await.unwrap_or_default());
     if !names.is_empty() {
         warn(format_args!(
-            "access tokens are suspended, since some may have been revoked after the snapshot: {}. Resume the others \
+            "these access tokens are suspended: {}. Resume each one that you have not revoked since the snapshot, \
              with \"swarmctl token resume TOKEN...\"",
             names.join(", ")
         ));

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::records::ExecRecords;
 use super::streams::{self, InputReceiver, OutputSender};
-use super::{Error, Exec, ExecState, Processes, Streams, Target};
+use super::{Error, Exec, ExecState, Processes, Streams, Target, TokenExecs};
 use crate::events::Events;
 use crate::logs::LogSource;
 use crate::logs::live::Chunk;
@@ -28,9 +28,10 @@ impl Processes {
     pub async fn create_exec(
         &self,
         target: Target,
-        config: ExecConfig,
+        mut config: ExecConfig,
         detach_keys: String,
     ) -> Result<String, Error> {
+        config.env.extend(config.token.as_deref().map(super::token_execs::variable));
         target.check_running()?;
         target.check_not_paused()?;
         if !config.user.is_empty() {
@@ -127,9 +128,11 @@ impl Processes {
             exec,
             config,
         };
+        let of_tokens = self.of_tokens.clone();
         self.spawn(async move {
             match run.runtime.execs.start_exec(run.exec.process(), &run.config).await {
                 Ok(started) => {
+                    run.record_token(&of_tokens, started.pid).await;
                     run.exec.state.send_replace(ExecState::Running { pid: started.pid });
                     drop(report);
                     run.serve(started, input, client).await;
@@ -155,6 +158,15 @@ struct Run {
 }
 
 impl Run {
+    /// A process that could outlive its token must not run.
+    async fn record_token(&self, of_tokens: &TokenExecs, pid: u32) {
+        let Some(token) = &self.config.token else { return };
+        if let Err(error) = of_tokens.add(token, &self.exec.container.id, pid) {
+            tracing::warn!(%error, "cannot record the token of an exec, so it is killed");
+            let _ = self.runtime.control.signal(self.exec.process(), runtime::Signal::KILL).await;
+        }
+    }
+
     async fn serve(&self, started: StartedExec, input: InputReceiver, client: OutputSender) {
         let process = self.exec.process();
         let mut output =

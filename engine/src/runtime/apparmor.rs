@@ -1,8 +1,9 @@
-//! Chooses the AppArmor profile of a container, and loads the default one. See `docs/guides/privileges.md`.
+//! Chooses the AppArmor profile of a container, and loads the two that swarmd brings. See `docs/guides/privileges.md`.
 
 use std::io;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -14,6 +15,8 @@ use crate::program::find_program;
 use crate::{Error, Owner};
 
 const DEFAULT: &str = "swarmd-default";
+/// The default profile with the right to mount.
+const MOUNTING: &str = "swarmd-mounting";
 const PROFILE: &str = include_str!("apparmor.txt");
 const PARSER: &str = "apparmor_parser";
 const UNCONFINED: &str = "unconfined";
@@ -23,59 +26,86 @@ const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 /// Without a fixed set of features, a newer parser would forbid what this profile does not know.
 const ABI: &str = "/etc/apparmor.d/abi/3.0";
 
+/// The time until a failed load is tried again, unless a container starts earlier.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+
 pub(super) struct AppArmor {
     is_enabled: bool,
-    /// `None` until this process has tried to load the default profile.
-    was_loaded: Mutex<Option<bool>>,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Untried,
+    Loaded,
+    FailedAt(Instant),
 }
 
 impl AppArmor {
-    /// Replaces a default profile that is already loaded, so that running containers get this release's rules.
+    /// Replaces profiles that are already loaded, so that running containers get this release's rules.
     pub(super) async fn open() -> Self {
         let is_enabled = std::fs::read(ENABLED).is_ok_and(|text| text.starts_with(b"Y"));
-        let apparmor = Self { is_enabled, was_loaded: Mutex::default() };
+        let apparmor = Self { is_enabled, state: Mutex::new(State::Untried) };
 
         if is_enabled && !is_missing(DEFAULT) {
-            apparmor.ensure_default().await;
+            apparmor.ensure_loaded().await;
         }
         apparmor
     }
 
     /// Returns whether containers get the default profile.
     pub(super) fn is_usable(&self) -> bool {
-        let has_failed = self.was_loaded.try_lock().is_ok_and(|was_loaded| *was_loaded == Some(false));
+        let has_failed = self.state.try_lock().is_ok_and(|state| matches!(*state, State::FailedAt(_)));
         self.is_enabled && !has_failed && find_program(PARSER).is_some()
+    }
+
+    /// Returns whether the last load has failed, and repeats it when that is due.
+    pub(super) async fn is_failing(&self) -> bool {
+        let State::FailedAt(time) = *self.state.lock().await else { return false };
+        time.elapsed() < RETRY_PAUSE || !self.ensure_loaded().await
     }
 
     /// `None`: the container runs without a profile.
     pub(super) async fn profile(&self, config: &ContainerConfig) -> Result<Option<String>, Error> {
-        match config.apparmor_profile.as_str() {
-            _ if !self.is_enabled => Ok(None),
-            UNCONFINED => Ok(None),
-            "" if config.privileged || is_task_that_mounts(config) => Ok(None),
-            "" | DEFAULT => Ok(self.ensure_default().await.then(|| DEFAULT.to_owned())),
-            name if is_missing(name) => Err(Error::config(
-                "AppArmor profile",
-                format!("{name:?} is not loaded on this node; load it with apparmor_parser"),
-            )),
-            name => Ok(Some(name.to_owned())),
-        }
+        let own = match config.apparmor_profile.as_str() {
+            _ if !self.is_enabled => return Ok(None),
+            UNCONFINED => return Ok(None),
+            "" if config.privileged => return Ok(None),
+            "" if is_task_that_mounts(config) => MOUNTING,
+            "" | DEFAULT => DEFAULT,
+            MOUNTING => MOUNTING,
+            name if is_missing(name) => {
+                let reason = format!("{name:?} is not loaded on this node; load it with apparmor_parser");
+                return Err(Error::config("AppArmor profile", reason));
+            }
+            name => return Ok(Some(name.to_owned())),
+        };
+        Ok(self.ensure_loaded().await.then(|| own.to_owned()))
     }
 
-    /// Returns whether the default profile is loaded. An operator's tools may have unloaded it since the last call.
-    async fn ensure_default(&self) -> bool {
-        let mut was_loaded = self.was_loaded.lock().await;
-        if was_loaded.is_none_or(|was_loaded| was_loaded && is_missing(DEFAULT)) {
-            let loaded = load().await.inspect_err(|error| {
-                tracing::warn!(%error, "cannot load the AppArmor profile {DEFAULT}: containers run without it");
-            });
-            *was_loaded = Some(loaded.is_ok());
+    /// Returns whether both profiles are loaded. An operator's tools may have unloaded them since the last call.
+    async fn ensure_loaded(&self) -> bool {
+        let mut state = self.state.lock().await;
+        if *state == State::Loaded && !is_missing(DEFAULT) && !is_missing(MOUNTING) {
+            return true;
         }
-        *was_loaded == Some(true)
+
+        let loaded = load().await;
+        if let Err(error) = &loaded
+            && !matches!(*state, State::FailedAt(_))
+        {
+            tracing::warn!(%error, "cannot load the AppArmor profile {DEFAULT}: containers run without it");
+        }
+        *state = if loaded.is_ok() { State::Loaded } else { State::FailedAt(Instant::now()) };
+        loaded.is_ok()
     }
 }
 
-/// The default profile forbids mounts, and no flag of a service switches it off.
+fn mounting_profile() -> String {
+    PROFILE.replace(DEFAULT, MOUNTING).replace("  deny mount,\n", "  mount,\n  pivot_root,\n")
+}
+
+/// The default profile forbids mounts, and no flag of a service names another one.
 fn is_task_that_mounts(config: &ContainerConfig) -> bool {
     let capabilities = effective_capabilities(&config.cap_add, &config.cap_drop);
     Owner::SwarmTask.has(&config.id) && capabilities.is_ok_and(|names| names.contains("CAP_SYS_ADMIN"))
@@ -98,7 +128,7 @@ async fn load() -> io::Result<()> {
     let abi = if Path::new(ABI).exists() { "abi <abi/3.0>,\n" } else { "" };
     let mut input = parser.stdin.take().expect("it is piped");
     // A parser that has ended early says why.
-    let _ = input.write_all([abi, PROFILE].concat().as_bytes()).await;
+    let _ = input.write_all([abi, PROFILE, &mounting_profile()].concat().as_bytes()).await;
     drop(input);
     let output = parser.wait_with_output().await?;
     match output.status.success() {
@@ -126,11 +156,26 @@ mod tests {
         assert!(!is_task_that_mounts(&ContainerConfig { cap_drop: vec!["sys_admin".into()], ..all }));
     }
 
+    #[test]
+    fn the_second_profile_only_adds_mounts() {
+        let second = mounting_profile().replace(MOUNTING, DEFAULT);
+        let lacks = |text: &str, line: &str| text.lines().all(|other| other != line);
+
+        assert_eq!(
+            Vec::from_iter(second.lines().filter(|it| lacks(PROFILE, it))),
+            ["  mount,", "  pivot_root,"]
+        );
+        assert_eq!(Vec::from_iter(PROFILE.lines().filter(|it| lacks(&second, it))), ["  deny mount,"]);
+    }
+
     #[tokio::test]
-    async fn a_failure_to_load_and_a_kernel_without_apparmor_stop_no_container() {
-        let failed = AppArmor { is_enabled: true, was_loaded: Mutex::new(Some(false)) };
-        assert_eq!(failed.profile(&ContainerConfig::default()).await.unwrap(), None);
+    async fn a_failure_to_load_is_reported_and_a_kernel_without_apparmor_stops_no_container() {
+        let failed = AppArmor { is_enabled: true, state: Mutex::new(State::FailedAt(Instant::now())) };
+        assert!(failed.is_failing().await && !failed.is_usable());
+
+        let without = AppArmor { is_enabled: false, state: Mutex::new(State::Untried) };
         let named = ContainerConfig { apparmor_profile: "own".into(), ..ContainerConfig::default() };
-        assert_eq!(AppArmor { is_enabled: false, ..failed }.profile(&named).await.unwrap(), None);
+        assert_eq!(without.profile(&named).await.unwrap(), None);
+        assert!(!without.is_failing().await);
     }
 }

@@ -279,6 +279,15 @@ impl Containerd {
         Images::new(self.images.clone(), self.inventory.clone(), events, services)
     }
 
+    pub(crate) fn exec_root(&self) -> &std::path::Path {
+        &self.config.exec_root
+    }
+
+    /// Returns whether containers lack the AppArmor profile although the kernel has AppArmor. It tries to repair that.
+    pub async fn lacks_apparmor_profile(&self) -> bool {
+        self.specs.apparmor.is_failing().await
+    }
+
     pub fn volumes(&self) -> &Volumes {
         &self.mounts.volumes
     }

@@ -31,4 +31,6 @@ pub struct ExecConfig {
     pub stdin: bool,
     pub stdout: bool,
     pub stderr: bool,
+    /// The id of the access token with which the process ends.
+    pub token: Option<String>,
 }

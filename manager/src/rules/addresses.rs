@@ -13,6 +13,7 @@ use proto::model::{
 };
 use raft_store::{AddressOwner, Tables};
 
+use crate::rules::stale_addresses;
 use crate::rules::tasks::slot_addresses;
 
 pub(crate) struct AddressAllocator<'a> {
@@ -24,6 +25,8 @@ pub(crate) struct AddressAllocator<'a> {
     taken: HashMap<IpAddr, String>,
     /// The addresses that users have chosen for a service, or that a slot keeps: only their tasks get them.
     chosen: HashSet<IpAddr>,
+    /// The addresses that a silent node still knows. They are taken only if no other one is free.
+    stale: HashSet<IpAddr>,
     /// The address that was handed out last in each subnet.
     last: HashMap<IpNet, IpAddr>,
     full: HashSet<IpNet>,
@@ -34,7 +37,8 @@ impl<'a> AddressAllocator<'a> {
         let (taken, full) = (HashMap::new(), HashSet::new());
         let chosen =
             slot_addresses::chosen(view, network).chain(slot_addresses::reserved(view, network)).collect();
-        Self { view, network, name, state, taken, chosen, last: HashMap::new(), full }
+        let stale = stale_addresses::on_network(view, network).collect();
+        Self { view, network, name, state, taken, chosen, stale, last: HashMap::new(), full }
     }
 
     pub(crate) fn subnets(&self, family: Family) -> impl Iterator<Item = &Subnet> {
@@ -130,7 +134,9 @@ impl<'a> AddressAllocator<'a> {
             .copied()
             .or_else(|| self.view.cursors().last_address(self.network, &subnet.net));
         let is_free = |address: &IpAddr| !self.chosen.contains(address) && !self.is_used(subnet, *address);
-        let free = subnet.hosts().after(last).find(is_free);
+        let mut free = subnet.hosts().after(last).filter(is_free).peekable();
+        let first = free.peek().copied();
+        let free = free.find(|address| !self.stale.contains(address)).or(first);
         if free.is_none() {
             self.full.insert(subnet.net);
         }

@@ -11,7 +11,9 @@ pub(crate) mod ownership;
 pub(crate) mod policy_limits;
 pub(crate) mod refusal;
 pub(crate) mod uploads;
+mod validity;
 
 pub(crate) use fields::power_over_node;
 pub(crate) use host_access::confine;
 pub(crate) use refusal::{needs_role, outside_of_stack};
+pub(crate) use validity::valid_token;

@@ -83,6 +83,7 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".Questions/Answer",
         ".NodeRequests/Watch",
         ".NodeRequests/Accept",
+        ".NodeRequests/FindRevoked",
         ".Images/Find",
         ".Images/Read",
         ".Images/Report",

@@ -1,10 +1,10 @@
 //! Converts access tokens and the settings of the dashboard.
 
 use super::enums::enum_in;
-use super::scalar::{id, meta_in, meta_out, optional_id, parse, required, time_in, time_out};
+use super::scalar::{each, id, meta_in, meta_out, optional_id, parse, required, time_in, time_out};
 use super::{Error, Within};
 use crate::account as wire;
-use crate::model::{Dashboard, Grant, Person, Policy, PolicyLimit, Sensitive, Token};
+use crate::model::{Dashboard, Grant, Person, Policy, PolicyLimit, PortConfig, Sensitive, Token};
 
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
@@ -41,6 +41,7 @@ impl TryFrom<wire::PolicyLimit> for PolicyLimit {
             egress: Policy::try_from(limit.egress).within("egress")?,
             routes: super::route::routes_in(limit.routes, Vec::new())?,
             revoked_logins: limit.revoked_logins,
+            ports: each("ports", limit.ports, PortConfig::try_from)?,
         })
     }
 }
@@ -54,6 +55,7 @@ impl From<&PolicyLimit> for wire::PolicyLimit {
             egress: (&limit.egress).into(),
             routes: limit.routes.iter().map(Into::into).collect(),
             revoked_logins: limit.revoked_logins.clone(),
+            ports: limit.ports.iter().map(Into::into).collect(),
         }
     }
 }

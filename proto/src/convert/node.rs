@@ -205,7 +205,16 @@ impl TryFrom<wire::NodeStatus> for NodeStatus {
         let rebooted_at = time_in("rebooted_at", status.rebooted_at)?;
         let registration =
             status.registration.map_or_else(|| legacy::registration(&status.message), Into::into);
-        Ok(Self { state, message: status.message, addr: status.addr, rebooted_at, registration })
+        let stale_addresses =
+            each("stale_addresses", status.stale_addresses, |text| parse("", &text, "an IP address"))?;
+        Ok(Self {
+            state,
+            message: status.message,
+            addr: status.addr,
+            rebooted_at,
+            registration,
+            stale_addresses,
+        })
     }
 }
 
@@ -217,6 +226,7 @@ impl From<&NodeStatus> for wire::NodeStatus {
             addr: status.addr.clone(),
             rebooted_at: status.rebooted_at.and_then(time_out),
             registration: Some((&status.registration).into()),
+            stale_addresses: status.stale_addresses.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -84,6 +84,7 @@ impl TryFrom<wire::OneOff> for OneOff {
             origin: one_off.origin,
             renewed_at: required("renewed_at", time_in("renewed_at", one_off.renewed_at)?)?,
             released_task: optional_id(one_off.released_task_id),
+            token: optional_id(one_off.token_id),
         })
     }
 }
@@ -93,6 +94,7 @@ impl From<&OneOff> for wire::OneOff {
         Self {
             origin: one_off.origin.clone(),
             renewed_at: Some(one_off.renewed_at.into()),
+            token_id: one_off.token.as_ref().map(ToString::to_string).unwrap_or_default(),
             released_task_id: one_off.released_task.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
     }

@@ -93,6 +93,8 @@ pub struct PolicyLimit {
     pub routes: Vec<Route>,
     /// For a secret of `basic-auth`: digests of the removed users and of the replaced hashes, the newest last.
     pub revoked_logins: Vec<String>,
+    /// The published ports whose clients an admin has restricted.
+    pub ports: Vec<super::PortConfig>,
 }
 
 impl PolicyLimit {
@@ -104,11 +106,12 @@ impl PolicyLimit {
             egress: Policy::default(),
             routes: Vec::new(),
             revoked_logins: Vec::new(),
+            ports: Vec::new(),
         }
     }
 
     pub const fn limits_policy(&self) -> bool {
-        self.inbound.is_set() || self.egress.is_set()
+        self.inbound.is_set() || self.egress.is_set() || !self.ports.is_empty()
     }
 
     pub const fn limits_routes(&self) -> bool {

@@ -371,6 +371,8 @@ pub struct NodeStatus {
     /// The last time at which the node registered after a reboot. No task that ran before has survived.
     pub rebooted_at: Option<std::time::SystemTime>,
     pub registration: Registration,
+    /// The addresses in the directories of a node that is not ready. Its tasks still send to them.
+    pub stale_addresses: Vec<std::net::IpAddr>,
 }
 
 /// The last exchange between a node and the managers.

@@ -18,10 +18,11 @@ pub enum NodeCondition {
     ClockSkew,
     ConntrackFull,
     SilentBackends,
+    AppArmorFailed,
 }
 
 impl NodeCondition {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::DiskStalled,
         Self::DiskErrors,
         Self::DiskFull,
@@ -31,6 +32,7 @@ impl NodeCondition {
         Self::ClockSkew,
         Self::ConntrackFull,
         Self::SilentBackends,
+        Self::AppArmorFailed,
     ];
 
     /// The name in reports and metrics.
@@ -45,6 +47,7 @@ impl NodeCondition {
             Self::ClockSkew => "clock_skew",
             Self::ConntrackFull => "conntrack_full",
             Self::SilentBackends => "silent_backends",
+            Self::AppArmorFailed => "apparmor_failed",
         }
     }
 
@@ -60,6 +63,7 @@ impl NodeCondition {
             Self::ClockSkew => "has a clock that differs from the leader's",
             Self::ConntrackFull => "has a nearly full conntrack table",
             Self::SilentBackends => "gets no answer from ready tasks of other nodes",
+            Self::AppArmorFailed => "starts containers without their AppArmor profile",
         }
     }
 
@@ -88,6 +92,9 @@ impl NodeCondition {
             }
             Self::SilentBackends => {
                 "run \"swarmctl status\" on the node to see which, and \"swarmctl network trace\" to see why"
+            }
+            Self::AppArmorFailed => {
+                "install the package apparmor or find the cause in swarmd's log, and then restart the node's tasks"
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::{Annotations, TaskId};
+use super::{Annotations, TaskId, TokenId};
 
 /// The label of a one-off task's job. Its value is the name of the service whose settings the task has.
 pub const ONE_OFF_LABEL: &str = "swarmd.one-off";
@@ -19,6 +19,8 @@ pub struct OneOff {
     pub renewed_at: SystemTime,
     /// The only task that may start. The client names it once it is ready for the output.
     pub released_task: Option<TaskId>,
+    /// The access token with which the job ends.
+    pub token: Option<TokenId>,
 }
 
 impl OneOff {

@@ -17,6 +17,7 @@ mod registered_routes;
 mod requests;
 mod stats;
 mod status_reporter;
+mod token_execs;
 mod underlay;
 mod usage;
 
@@ -167,6 +168,7 @@ pub(crate) struct SessionContext {
     pub networks: Networks,
     pub services: Services,
     pub conditions: Conditions,
+    pub token_execs: engine::exec::TokenExecs,
     pub disk: Option<Disk>,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,

@@ -37,6 +37,12 @@ fn hold(server: &Server, runtime: &str) {
     let unconfined = run("--cap-add SYS_ADMIN --security-opt apparmor=unconfined", mount);
     assert!(unconfined.ends_with("mounted"), "{runtime}: {unconfined}");
 
+    server.sh("swarmctl service create --name mounting --constraint node.role==manager --cap-add SYS_ADMIN \
+        --stop-grace-period 1s $IMG");
+    let task = server.sh(&format!("swarmctl task exec mounting.1 -- sh -c '{mount}'"));
+    assert!(task.contains("swarmd-mounting") && task.ends_with("mounted"), "{runtime}: {task}");
+    server.sh("swarmctl service rm mounting");
+
     server.sh(
         "swarmctl service create --detach --name greedy --constraint node.role==manager --limit-memory 32M \
             --restart-condition none $IMG dd if=/dev/zero of=/dev/null bs=64M count=1",

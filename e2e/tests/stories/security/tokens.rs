@@ -263,6 +263,47 @@ fn a_context_and_the_audit_log_outlive_a_manager_and_revocation_ends_streams() {
 }
 
 #[test]
+fn the_processes_of_a_token_end_with_it() {
+    let lab = Lab::swarm("execs of tokens", 1, 1);
+    let manager = lab.host(1);
+    manager
+        .sh("swarmctl service create --name web --constraint node.role==worker $IMG
+             swarmctl token create --role operator --allow-exec ci >ci.token
+             swarmctl token create --role admin ada >ada.token
+             swarmctl token create --role admin stays >stays.token")
+        .ok();
+    let wait_sleeping = |expected: &str| {
+        manager.wait_output(
+            "swarmctl task exec web ps | grep -o 'sleep 100[0-9]$' | cut -c 10 | sort | xargs",
+            expected,
+        );
+    };
+    let start = |token: &str, number: u8| {
+        // The job outlives its shell, in a process group of its own.
+        let exec =
+            format!("swarmctl task exec -t web sh -c 'set -m; trap \"\" HUP; sleep 100{number} >&- 2>&- &'");
+        with_token(manager, &format!("{token}.token"), &exec).ok();
+    };
+
+    manager.sh("swarmctl token create --role admin --expires 20s brief >brief.token").ok();
+    for (token, number) in [("brief", 1), ("ci", 2), ("ada", 3), ("stays", 4)] {
+        start(token, number);
+    }
+    let daemon = "swarmctl task exec web sh -c 'setsid sleep 1005 >/dev/null 2>&1 & sleep 1'";
+    with_token(manager, "ci.token", daemon).ok();
+    wait_sleeping("1 2 3 4 5");
+    wait_sleeping("2 3 4 5");
+
+    manager.sh("swarmctl token revoke ci").ok();
+    wait_sleeping("3 4");
+
+    lab.host(2).kill();
+    manager.sh("swarmctl token revoke ada").ok();
+    lab.host(2).start();
+    wait_sleeping("4");
+}
+
+#[test]
 fn ssh_reaches_the_swarm_and_the_engine_of_a_machine() {
     let lab = swarm_and_laptop("ssh", 1, 0);
     let (h1, laptop) = (lab.host(1), lab.host(2));

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::call_limits::Permit;
+use crate::rules::rights::valid_token;
 
 /// An election takes less.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -97,17 +98,7 @@ impl Tokens {
 
     /// Returns the token if it is valid now.
     pub(super) fn find(&self, id: &TokenId) -> Option<Arc<Token>> {
-        let view = self.store.view();
-        let token = view.tokens().get(id)?;
-        if token.has_expired(self.store.wall_clock().now()) {
-            return None;
-        }
-
-        // A session may have been made on another manager just while its token or its group was revoked.
-        if token.parent.as_ref().is_some_and(|parent| view.tokens().get(parent).is_none()) {
-            return None;
-        }
-        token.agrees_with(view.oidc_provider().map(Arc::as_ref)).then(|| Arc::clone(token))
+        valid_token(&self.store.view(), id, self.store.wall_clock().now()).cloned()
     }
 
     /// Ends `body` with an error as soon as the token is no longer valid. `permit` is dropped with the body.

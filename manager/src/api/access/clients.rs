@@ -103,7 +103,8 @@ impl Clients {
 
         // The review records a successful change, in the change's own transaction.
         let sees_secret = grant.role == AccessRole::Admin && !target.declines_secret;
-        let review = Arc::new(CallReview::new(attempt, grant, call.is_audited));
+        let review =
+            Arc::new(CallReview::new(attempt, grant, token.map(|token| token.id.clone()), call.is_audited));
         request.extensions_mut().insert(Actor::Client(review.clone()));
         let response = serve(request).await?;
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use proto::account::AuditEntry;
 use proto::account::audit_entry::Outcome;
 use proto::capabilities::Capability;
-use proto::model::{AccessRole, Grant, Stack};
+use proto::model::{AccessRole, Grant, OneOff, Service, Stack, TokenId};
 use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 
 use crate::api::access::changes;
@@ -21,12 +21,13 @@ use crate::rules::rights::{policy_limits, power_over_node};
 pub(super) struct CallReview {
     pub attempt: Attempt,
     grant: Grant,
+    token: Option<TokenId>,
     needs_entry: AtomicBool,
 }
 
 impl CallReview {
-    pub fn new(attempt: Attempt, grant: Grant, is_audited: bool) -> Self {
-        Self { attempt, grant, needs_entry: AtomicBool::new(is_audited) }
+    pub fn new(attempt: Attempt, grant: Grant, token: Option<TokenId>, is_audited: bool) -> Self {
+        Self { attempt, grant, token, needs_entry: AtomicBool::new(is_audited) }
     }
 
     fn check(&self, tx: &Transaction, written: &[Change], coming: &[Change]) -> Result<(), String> {
@@ -50,6 +51,19 @@ impl CallReview {
 
         let breach = policy_limits::routes::breaches(tx, &self.grant, coming).pop();
         breach.map_or(Ok(()), |breach| Err(breach.refusal(&self.grant)))
+    }
+
+    /// A delegate's token is not in the store.
+    fn tie_one_offs_to_token(&self, tx: &mut Transaction, changes: &[Change]) {
+        let token = self.token.clone().filter(|id| tx.tokens().get(id).is_some());
+        for change in changes.iter().filter(|_| token.is_some()) {
+            if let (None, Some(job)) = versions(change, Object::as_service)
+                && let Some(one_off) = job.one_off.as_deref()
+            {
+                let one_off = OneOff { token: token.clone(), ..one_off.clone() };
+                tx.update(Service { one_off: Some(one_off.into()), ..Service::clone(job) });
+            }
+        }
     }
 
     fn entry(&self, tx: &Transaction, changes: &[Change]) -> AuditEntry {
@@ -81,6 +95,7 @@ impl Reviewer for CallReview {
         if !self.is_unlimited() {
             self.check(tx, &changes, &coming)?;
         }
+        self.tie_one_offs_to_token(tx, &changes);
         changes.extend(coming);
         for service in changes.iter().filter_map(|change| change.after.as_ref()?.as_service()) {
             check_inherited_hooks(tx, &service.spec, begun.as_ref())?;

@@ -275,7 +275,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.lease.v1.Leases", NODES, &[internal("List"), internal("Renew"), internal("ReportExpiry")]),
     ("swarm.underlay.v1.Underlay", NODES, &[internal("Watch"), internal("Report")]),
     ("swarm.network.v1.Questions", NODES, &[internal("Watch"), internal("Answer")]),
-    ("swarm.requests.v1.NodeRequests", NODES, &[internal("Watch"), internal("Accept")]),
+    ("swarm.requests.v1.NodeRequests", NODES, &[internal("Watch"), internal("Accept"), internal("FindRevoked")]),
     ("swarm.peer.v1.Peers", NODES, &[internal("Relay"), internal("OrderBlob")]),
     ("swarm.image.v1.Images", NODES, &[internal("Find"), internal("Read"), internal("Report")]),
     ("swarm.stats.v1.Stats", NODES, &[internal("Report")]),

@@ -166,6 +166,7 @@ pub async fn register(
             node.certificate.state = IssuanceState::Rotate;
         }
         node.status.state = NodeState::Ready;
+        node.status.stale_addresses.clear();
         node.status
             .set_registration(Registration::Session { id: session.id().into(), refused_machine: None });
         if let Some(addr) = address_for_others(known, addr) {

@@ -63,8 +63,12 @@ fn create_job(
     edit::service::create(tx, id, &spec, Attempt { id: rand::random(), is_first: true })?;
 
     let job = Service::clone(tx.service(id).ok_or_else(|| Error::not_found("service", id))?);
-    let one_off =
-        OneOff { origin: origin.annotations.name.clone(), renewed_at: tx.now(), released_task: None };
+    let one_off = OneOff {
+        origin: origin.annotations.name.clone(),
+        renewed_at: tx.now(),
+        released_task: None,
+        token: None,
+    };
     tx.update(Service { one_off: Some(Box::new(one_off)), ..job.clone() });
 
     if !request.skip_dependencies {

@@ -9,14 +9,17 @@ mod exec_gate;
 pub(crate) mod exec_request;
 mod pending;
 mod registry;
+mod token_header;
 mod tunnels;
 
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use proto::model::AccessRole;
-use proto::requests::{Chunk, NodeRequest, WatchRequest, node_requests_server};
+use proto::model::{AccessRole, Token};
+use proto::requests::{Chunk, NodeRequest, TokenIds, WatchRequest, node_requests_server};
+use proto::tunnel::MAX_CHECKED_TOKENS;
+use raft_store::Store;
 use tonic::{Request, Response, Status, Streaming};
 
 pub use pending::{Pending, Ticket};
@@ -29,6 +32,7 @@ use crate::infra::audit::tunnel::Recording;
 use crate::infra::caller;
 use crate::infra::chunks::Chunks;
 use crate::infra::nodes::sessions::Sessions;
+use crate::rules::rights::valid_token;
 
 /// The reason why a node has not replied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +45,7 @@ pub enum Unanswered {
 }
 
 pub struct NodeRequests {
+    pub store: Store,
     pub sessions: Arc<Sessions>,
     pub registry: Arc<Registry>,
     pub tunnels: Arc<Tunnels>,
@@ -78,7 +83,32 @@ impl node_requests_server::NodeRequests for NodeRequests {
         let grant = caller::grant(&request);
         let gate =
             (grant.role < AccessRole::Admin).then(|| ExecGate { grant, audit: self.audit.clone(), attempt });
-        self.tunnels.open(&first, request.into_inner(), recording, gate).await.map(Response::new)
+
+        // A delegate's token is not in the store.
+        let token = request.extensions().get::<Arc<Token>>().map(|token| token.id.clone());
+        let token = token.filter(|_| request.extensions().get::<caller::Delegate>().is_none());
+        self.tunnels.open(&first, request.into_inner(), recording, gate, token).await.map(Response::new)
+    }
+
+    async fn find_revoked(&self, request: Request<TokenIds>) -> Result<Response<TokenIds>, Status> {
+        let TokenIds { mut ids } = request.into_inner();
+        if ids.len() > MAX_CHECKED_TOKENS {
+            return Err(Status::invalid_argument(format!(
+                "at most {MAX_CHECKED_TOKENS} tokens fit into one call"
+            )));
+        }
+
+        let is_invalid = |id: &String| {
+            let view = self.store.view();
+            valid_token(&view, &id.as_str().into(), self.store.wall_clock().now())
+                .is_none_or(|it| it.is_suspended)
+        };
+        // This manager may not know a new token yet.
+        if ids.iter().any(is_invalid) {
+            self.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        }
+        ids.retain(is_invalid);
+        Ok(Response::new(TokenIds { ids }))
     }
 }
 
@@ -98,6 +128,7 @@ mod tests {
         let store = store().await;
         let (audit, _writer) = Audit::new(store.clone(), node_id(1));
         let service = NodeRequests {
+            store: store.clone(),
             sessions: Arc::default(),
             registry: Arc::default(),
             tunnels: fixtures::tunnels(&store),

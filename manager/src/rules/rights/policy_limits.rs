@@ -5,6 +5,7 @@
 //! rule to the protections of a site.
 
 pub(crate) mod logins;
+mod ports;
 pub(crate) mod replaced;
 pub(crate) mod routes;
 
@@ -34,6 +35,7 @@ pub(crate) fn record_service(tx: &mut Transaction, old: Option<&ServiceSpec>, ne
     record(tx, &spec.annotations, service_id(&spec.annotations.name), |limit| {
         follow(&mut limit.inbound, old.map(|it| &it.inbound), new.map(|it| &it.inbound));
         follow(&mut limit.egress, old.map(|it| &it.task.egress), new.map(|it| &it.task.egress));
+        ports::follow(&mut limit.ports, old, new);
         if keeps_routes {
             routes::follow(&mut limit.routes, routes_of(old), routes_of(new));
         }
@@ -118,6 +120,11 @@ pub(crate) fn check_service(
             let rules = Vec::from_iter(limit.words()).join(" ");
             return Err(refusal(&format!("service {name} to {setting} {rules}"), grant));
         }
+    }
+
+    if let Some(port) = limit.and_then(|limit| ports::breach(&limit.ports, current, spec)) {
+        let number = port.published.unwrap_or(port.target);
+        return Err(refusal(&format!("the clients of port {number} of service {name}"), grant));
     }
 
     if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }

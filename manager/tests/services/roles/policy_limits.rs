@@ -56,6 +56,30 @@ async fn an_admins_rules_hold_on_every_path_until_an_admin_lifts_them() {
 }
 
 #[tokio::test]
+async fn an_admins_clients_of_a_port_hold_until_an_admin_lifts_them() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let publishing = |published, target, clients: &[&str]| {
+        let allow = clients.iter().map(|subnet| subnet.parse().unwrap()).collect();
+        let port = PortConfig { published: Some(published), target, allow, ..PortConfig::default() };
+        ServiceSpec { ports: vec![port], ..web("", "") }
+    };
+    let change = async |client: &Client, spec| update(client, &stored(&swarm, "shop_web"), Some(spec)).await;
+
+    create(&token, &publishing(8080, 80, &[OTHER])).await.unwrap();
+    change(&token, publishing(8080, 80, &[])).await.unwrap();
+    change(&swarm.local(), publishing(8080, 80, &[API])).await.unwrap();
+    for open in [publishing(8080, 80, &[]), publishing(8081, 80, &[OTHER]), publishing(8080, 81, &[])] {
+        assert_refused(change(&token, open).await, "the clients of port 8080");
+    }
+
+    change(&token, publishing(8080, 80, &["10.1.1.0/24"])).await.unwrap();
+    change(&swarm.local(), publishing(8080, 80, &[])).await.unwrap();
+    change(&token, publishing(8081, 80, &[])).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn an_admins_default_yields_only_to_rules_that_name_services() {
     let swarm = swarm().await;
     let token = with_token(&swarm, Role::Operator, "bank").await;

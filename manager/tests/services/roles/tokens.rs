@@ -67,3 +67,20 @@ async fn a_restore_undoes_no_revocation() {
     call(&admin).await.unwrap();
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn a_one_off_task_belongs_to_the_token_that_has_started_it() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Admin, "").await;
+    deploy(&token, &spec("shop", |_| {})).await.unwrap();
+    roll_out(&swarm).await;
+
+    let run =
+        stack::CreateOneOffRequest { name: "shop".into(), service: "shop_web".into(), ..Default::default() };
+    let id = ControlClient::new(token).create_one_off(run).await.unwrap().into_inner().service_id;
+
+    let view = swarm.store.view();
+    let owner = view.service(&id.into()).unwrap().one_off.as_ref().unwrap().token.as_ref();
+    assert!(view.tokens().get(owner.unwrap()).is_some());
+    swarm.stop().await;
+}

@@ -38,7 +38,8 @@ prop_compose! {
 prop_compose! {
     pub fn policy_limit()(id in id(), meta in meta(), inbound in policy(), egress in policy()) -> PolicyLimit {
         let routes = vec!["shop:80,allow=10.0.0.1".parse().unwrap()];
-        PolicyLimit { id, meta, inbound, egress, routes, revoked_logins: vec!["digest".into()] }
+        let ports = vec![proto::model::PortConfig { target: 80, ..Default::default() }];
+        PolicyLimit { id, meta, inbound, egress, routes, ports, revoked_logins: vec!["digest".into()] }
     }
 }
 

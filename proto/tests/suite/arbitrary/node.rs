@@ -100,8 +100,9 @@ prop_compose! {
         addr in text(),
         rebooted_at in option::of(time()),
         registration in registration(),
+        stale_addresses in proptest::collection::vec(any::<std::net::IpAddr>(), 0..3),
     ) -> NodeStatus {
-        NodeStatus { state, message, addr, rebooted_at, registration }
+        NodeStatus { state, message, addr, rebooted_at, registration, stale_addresses }
     }
 }
 

@@ -31,7 +31,7 @@ prop_compose! {
 
 prop_compose! {
     fn one_off()(origin in text(), renewed_at in time(), released_task in option::of(id())) -> OneOff {
-        OneOff { origin, renewed_at, released_task }
+        OneOff { origin, renewed_at, released_task, token: Some("token".into()) }
     }
 }
 

@@ -43,6 +43,7 @@ impl NewExec {
             stdin: json.get("AttachStdin")?,
             stdout: json.get("AttachStdout")?,
             stderr: json.get("AttachStderr")?,
+            token: None,
         };
         if config.command.is_empty() {
             return Err(Error::invalid("No exec command specified"));

@@ -6,6 +6,7 @@ use engine::container::Container;
 use engine::image::repository_of;
 use engine::{Engine, Owner};
 use http::StatusCode;
+use proto::tunnel::TOKEN_HEADER;
 
 use crate::error::Error;
 use crate::processes::exec::NewExec;
@@ -28,7 +29,10 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
         }
         Handler::Machine(handler) => handler((engine, &name, request)).await,
         Handler::Container(_) if route.action() == "exec" => {
-            let (task, exec) = (find_task(engine, &name).await?, NewExec::read(request).await?);
+            let task = find_task(engine, &name).await?;
+            let token = token_of(&request)?;
+            let mut exec = NewExec::read(request).await?;
+            exec.config.token = token;
             if exec.config.privileged {
                 return Err(forbidden("a privileged exec"));
             }
@@ -43,6 +47,14 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
             handler((&engine.exec, &name, request)).await
         }
     }
+}
+
+/// The id becomes a part of a file's name.
+fn token_of(request: &Request) -> Result<Option<String>, Error> {
+    let Some(header) = request.headers.get(TOKEN_HEADER) else { return Ok(None) };
+    let id = header.to_str().ok().filter(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+    id.map(|id| Some(id.into()))
+        .ok_or_else(|| Error::invalid(format!("{TOKEN_HEADER} is not the id of a token")))
 }
 
 /// The pull of a digest moves no name that a user of this machine relies on.

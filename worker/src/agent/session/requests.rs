@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::SessionContext;
+use super::{SessionContext, token_execs};
 use crate::diagnosis;
 use crate::manager_call::{Error, next_message};
 use crate::tunnels::Tunnels;
@@ -43,6 +43,7 @@ pub(super) async fn serve(
     tokio::select! {
         ended = handlers.watch(channel.clone(), session_id) => ended,
         never = context.logs.serve(queued_subscriptions, transfers.clone()) => Ok(never),
+        never = token_execs::enforce(&context.token_execs, channel.clone()) => Ok(never),
         never = diagnosis::serve(&context.networks, queued_questions, channel.clone(), session_id) => Ok(never),
     }
 }

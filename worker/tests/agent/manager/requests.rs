@@ -11,7 +11,7 @@ use proto::network::{
 };
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_server::NodeRequests;
-use proto::requests::{Chunk, NodeRequest, WatchRequest};
+use proto::requests::{Chunk, NodeRequest, TokenIds, WatchRequest};
 use proto::wire;
 use proto::wire::log_broker_server::LogBroker;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -77,6 +77,10 @@ impl NodeRequests for ManagerState {
         let (outgoing, chunks) = mpsc::channel(1);
         self.tunnels.waiting.lock().take().unwrap().send((outgoing, incoming)).unwrap();
         Ok(Response::new(ReceiverStream::new(chunks).map(Ok).boxed()))
+    }
+
+    async fn find_revoked(&self, _: Request<TokenIds>) -> Result<Response<TokenIds>, Status> {
+        Err(Status::unimplemented("no token starts an exec here"))
     }
 
     async fn open(&self, _: Request<Streaming<Chunk>>) -> Result<Response<Self::OpenStream>, Status> {

@@ -11,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use proto::requests::node_requests_server::{NodeRequests, NodeRequestsServer};
-use proto::requests::{Chunk, NodeRequest, WatchRequest};
+use proto::requests::{Chunk, NodeRequest, TokenIds, WatchRequest};
 use proto::tunnel::Tunnel;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
@@ -33,6 +33,10 @@ impl NodeRequests for Manager {
     type WatchStream = Answers<NodeRequest>;
     type AcceptStream = Answers<Chunk>;
     type OpenStream = Answers<Chunk>;
+
+    async fn find_revoked(&self, _: Request<TokenIds>) -> Result<tonic::Response<TokenIds>, Status> {
+        Err(Status::permission_denied("only for nodes"))
+    }
 
     async fn watch(&self, _: Request<WatchRequest>) -> Result<tonic::Response<Self::WatchStream>, Status> {
         Err(Status::permission_denied("only for nodes"))

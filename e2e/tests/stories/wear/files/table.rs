@@ -39,9 +39,9 @@ pub enum Recovery {
 
 pub const CASES: [&[Case]; 4] = [SWARM, ENGINE, VOLUMES, INPUTS];
 
-/// Mount points and sockets have no contents.
+/// Mount points, markers and sockets have no contents.
 pub const EXEMPT: &[&str] =
-    &["netns/", "dns/", "docker.sock", "proxy.sock", "upgrade.sock", "/run/containerd/s/"];
+    &["netns/", "dns/", "token-execs/", "docker.sock", "proxy.sock", "upgrade.sock", "/run/containerd/s/"];
 
 pub const TESTED_ELSEWHERE: &[&str] = &[
     // `wear::identity`, which has a worker.

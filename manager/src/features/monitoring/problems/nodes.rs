@@ -141,6 +141,11 @@ fn of_condition(view: &Tables, node: &Node, condition: NodeCondition) -> Conditi
             "conntrack full",
             "its kernel can track few more connections, or none",
         ),
+        NodeCondition::AppArmorFailed => (
+            ProblemCode::ApparmorFailed,
+            "no AppArmor profile",
+            "it cannot load the profile that confines containers",
+        ),
         NodeCondition::SilentBackends => (
             ProblemCode::SilentBackends,
             "silent backends",

@@ -8,13 +8,14 @@ use raft_store::{Actor, Store, Tables, Term, UpdateError};
 
 use super::last_heartbeats::Silence;
 use super::machines::MachineState;
+use crate::rules::stale_addresses;
 
 /// A node whose machine is up keeps its tasks for so many times the limit of silence, a minute by default. That is enough
 /// for a slow restart. Its tasks learn of no change meanwhile, so they cannot stay for ever.
 const GRACE: u32 = 4;
 
 /// The number of nodes whose state one entry of the log changes: so many of the largest nodes fit.
-const NODES_PER_ENTRY: usize = 32;
+const NODES_PER_ENTRY: usize = 24;
 
 /// A new state for a node.
 #[derive(Debug)]
@@ -59,6 +60,7 @@ pub async fn write(store: &Store, term: Term, verdicts: &[Verdict]) -> Result<()
             for verdict in verdicts {
                 let Some(mut node) = tx.node(&verdict.node).map(|node| Node::clone(node)) else { continue };
                 node.status.conclude(verdict.state, message(verdict.state));
+                stale_addresses::follow_state(tx, &mut node, tx.now());
                 tx.update(node);
             }
             Ok(())

@@ -13,7 +13,7 @@ use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use proto::capabilities::Capability;
 use proto::frames;
-use proto::model::{Node, NodeId, NodeState, id};
+use proto::model::{Node, NodeId, NodeState, TokenId, id};
 use proto::peer::{BlobOrder, Hello};
 use proto::printable::abridged;
 use proto::requests::node_request::Kind;
@@ -31,7 +31,7 @@ use tonic::{Code, Request, Status, Streaming};
 pub use self::command::Events;
 
 use super::exec_gate::ExecGate;
-use super::{Pending, Registry, Unanswered};
+use super::{Pending, Registry, Unanswered, token_header};
 use crate::error::Error;
 use crate::infra::audit::tunnel::Recording;
 use crate::infra::chunks::{self, Chunks};
@@ -96,6 +96,7 @@ impl Tunnels {
         from_operator: Streaming<Chunk>,
         recording: Option<Recording>,
         gate: Option<ExecGate>,
+        token: Option<TokenId>,
     ) -> Result<Chunks, Status> {
         let destination = match &first.blob {
             Some(blob) => Destination::Blob(blob),
@@ -121,6 +122,9 @@ impl Tunnels {
         }
         if let Some(recording) = recording {
             (to_node, from_node) = recording.observe(node.name(), to_node, from_node);
+        }
+        if let (Some(token), Destination::EngineApi) = (token, destination) {
+            to_node = token_header::insert(to_node, &token);
         }
         // If the node has gone already, its chunks say so.
         let _ = end.to_node.send(to_node);
